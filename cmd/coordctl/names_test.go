@@ -16,6 +16,8 @@ func TestCleanNames(t *testing.T) {
 		{"user grant-role", []string{"ann\r", "\ufeffreader"}, []string{"ann", "reader"}},
 		{"role grant-permission", []string{"reader\t", "read", "key\t"}, []string{"reader", "read", "key\t"}},
 		{"put", []string{"key\u00a0", "value\u00a0"}, []string{"key\u00a0", "value\u00a0"}},
+		{"jobs retry", []string{"report\r"}, []string{"report"}},
+		{"locks break", []string{"key\u00a0"}, []string{"key\u00a0"}},
 		{"user add", []string{"an\u200bn"}, nil},
 		{"semaphore acquire", nil, []string{}},
 	} {
@@ -24,7 +26,7 @@ func TestCleanNames(t *testing.T) {
 			t.Fatal(err)
 		}
 		args := slices.Clone(test.args)
-		err = cleanNames(cmd, args)
+		err = cmd.ValidateArgs(args)
 		if test.want == nil && (err == nil || !strings.Contains(err.Error(), "argument 1: character 3 is a zero-width space")) {
 			t.Errorf("%s %q: the error is %v, want one that names the character", test.command, test.args, err)
 		}

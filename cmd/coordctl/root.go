@@ -52,12 +52,9 @@ Exit codes, unless the help of a command has others:
 		Version:       build.Version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Name() == cobra.ShellCompRequestCmd {
 				return nil // cobra has not parsed the flags of the line to complete, which override the environment
-			}
-			if err := cleanNames(cmd, args); err != nil {
-				return err
 			}
 			if err := s.Prepare(cmd); err != nil {
 				return err
@@ -88,7 +85,6 @@ Exit codes, unless the help of a command has others:
 		cli.WithFlags(cluster.PlayCommand), cli.WithFlags(kv.MakeMirrorCommand), cluster.CheckCommand(cli.WithFlags(backup.CheckDataCommand)),
 		optionsCommand, completionCommand(), versionCommand)
 	root.SetHelpCommandGroupID("other")
-	addSuggestions(s, root)
 	environment.AddAliases(root)
 	help.Install(root, firstScreen)
 	return root

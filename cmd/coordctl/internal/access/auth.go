@@ -33,6 +33,7 @@ var authCommand = cli.Command{
 A cluster with a secret does not open: it then serves only the holders of the secret, and refuses all credentials.`,
 		Example: `  coordctl --user root auth disable`,
 		Formats: output.AllFormats,
+		Needs:   cli.NeedsRoot,
 		Ask: func(r cli.Request) (output.Result, error) {
 			closes := r.IsProtected() && cluster.ViewOf(r).RefusesStrangers()
 			resp, err := r.AuthDisable(r.Ctx)
@@ -72,6 +73,7 @@ without TLS. --force overrides both checks.`,
 		Example: `  coordctl user add root
   coordctl auth enable`,
 		Formats: output.AllFormats,
+		Needs:   cli.NeedsRoot,
 		Run: func(r cli.Request) error {
 			return r.Connect(func(r cli.Request) error {
 				report := &secrets.Report{Machines: secrets.MachinesOf(timedView(r))}

@@ -23,11 +23,12 @@ var roleCommand = cli.Command{
 	Example: `  coordctl role add readers
   coordctl role grant-permission --prefix readers read /config/
   coordctl role get readers`,
+	Needs: cli.NeedsRoot,
 	Sub: []cli.Command{cli.WithFlags(roleGrantCommand), cli.WithFlags(roleRevokeCommand), roleResetCommand, {
 		Use:     "add <role name>",
 		Short:   "Add a role without permissions",
 		Example: `  coordctl role add readers`,
-		Args:    oneRole,
+		Args:    oneRole.Naming(cli.NewName),
 		Ask: func(r cli.Request) (output.Result, error) {
 			resp, err := r.RoleAdd(r.Ctx, r.Args[0])
 			return output.Done((*pb.AuthRoleAddResponse)(resp), "Role %s created", r.Args[0]), err
@@ -59,7 +60,7 @@ var roleCommand = cli.Command{
 	}},
 }
 
-var oneRole = cli.Exactly(1, "a role name")
+var oneRole = cli.Exactly(1, "a role name").Naming(cli.Role)
 
 // getRole returns a role. The role root may do everything without permission entries, and a user can have it although
 // nobody has created it.
@@ -113,6 +114,10 @@ func rangeOf(key, end string) string {
 	return fmt.Sprintf("[%s, %s)", key, end)
 }
 
+var permissionType = cli.Name{Verbatim: true, Suggest: func(cli.Request, string) ([]string, error) {
+	return []string{"read", "write", "readwrite"}, nil
+}}
+
 func roleGrantCommand(f *pflag.FlagSet) cli.Command {
 	p := cli.BindKeyRange(f)
 	var kind clientv3.PermissionType
@@ -122,7 +127,8 @@ func roleGrantCommand(f *pflag.FlagSet) cli.Command {
 		Example: `  coordctl role grant-permission readers read /config/site
   coordctl role grant-permission --prefix readers read /config/
   coordctl role grant-permission writers readwrite a f   # a and all keys after it that come before f`,
-		Args: cli.Between(3, 4, "a role name, a permission type, a key and optionally an end key"),
+		Args: cli.Between(3, 4, "a role name, a permission type, a key and optionally an end key").
+			Naming(cli.Role, permissionType, cli.Key, cli.Key),
 		Check: func(r cli.Request) (err error) {
 			if kind, err = clientv3.StrToPermissionType(r.Args[1]); err != nil {
 				return exit.BadArguments("unknown permission type %q; use read, write or readwrite", r.Args[1])
@@ -148,7 +154,7 @@ func roleRevokeCommand(f *pflag.FlagSet) cli.Command {
 		Long:  "Take a permission from a role. Give exactly the key or range that `coordctl role get` shows: you cannot revoke part of a range.",
 		Example: `  coordctl role revoke-permission readers /config/site
   coordctl role revoke-permission --prefix readers /config/`,
-		Args:  cli.Between(2, 3, "a role name, a key and optionally an end key"),
+		Args:  cli.Between(2, 3, "a role name, a key and optionally an end key").Naming(cli.Role, cli.Key, cli.Key),
 		Check: func(r cli.Request) error { return p.Parse("role revoke-permission", r.Args[1:]) },
 		Ask: func(r cli.Request) (output.Result, error) {
 			resp, err := r.RoleRevokePermission(r.Ctx, r.Args[0], cmp.Or(p.Key, cli.OpenEnd), p.End)

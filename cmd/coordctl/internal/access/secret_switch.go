@@ -21,6 +21,7 @@ Before, restart each machine with --secret-file and --allow-plain. If one lacks 
 From then on, no machine starts without the secret. If the command is interrupted, repeat it.`,
 	Example: `  coordctl secret switch`,
 	Formats: output.SimpleFormat,
+	Needs:   cli.NeedsRoot,
 	Run:     func(r cli.Request) error { return r.Connect(switchToSecret) },
 }
 

@@ -24,6 +24,7 @@ var userCommand = cli.Command{
   coordctl role add readers
   coordctl role grant-permission --prefix readers read /config/
   coordctl user grant-role alice readers`,
+	Needs: cli.NeedsRoot,
 	Sub: []cli.Command{cli.WithFlags(userAddCommand), cli.WithFlags(userGetCommand), cli.WithFlags(userPasswdCommand), {
 		Use:     "delete <user name>",
 		Short:   "Delete a user",
@@ -46,7 +47,7 @@ var userCommand = cli.Command{
 		Use:     "grant-role <user name> <role name>",
 		Short:   "Give a user a role",
 		Example: `  coordctl user grant-role alice readers`,
-		Args:    cli.Exactly(2, "a user name and a role name"),
+		Args:    cli.Exactly(2, "a user name and a role name").Naming(cli.User, cli.Role),
 		Ask: func(r cli.Request) (output.Result, error) {
 			resp, err := r.UserGrantRole(r.Ctx, r.Args[0], r.Args[1])
 			return output.Done((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", r.Args[1], r.Args[0]), explainMissingRole(r.Args[1], err)
@@ -55,7 +56,7 @@ var userCommand = cli.Command{
 		Use:     "revoke-role <user name> <role name>",
 		Short:   "Take a role from a user",
 		Example: `  coordctl user revoke-role alice readers`,
-		Args:    cli.Exactly(2, "a user name and a role name"),
+		Args:    cli.Exactly(2, "a user name and a role name").Naming(cli.User, cli.Role),
 		Ask: func(r cli.Request) (output.Result, error) {
 			resp, err := r.UserRevokeRole(r.Ctx, r.Args[0], r.Args[1])
 			return output.Done((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", r.Args[1], r.Args[0]), explainKeptRoot(err)
@@ -63,7 +64,7 @@ var userCommand = cli.Command{
 	}},
 }
 
-var oneUser = cli.Exactly(1, "a user name")
+var oneUser = cli.Exactly(1, "a user name").Naming(cli.User)
 
 const interactiveUsage = "ask for the password twice; false reads one line from standard input"
 
@@ -80,7 +81,7 @@ other users of the machine can then see it.`,
 		Example: `  coordctl user add alice
   pwgen 20 1 | coordctl user add deploy --interactive=false
   coordctl user add host7.example.com --no-password   # identified by its TLS certificate`,
-		Args: oneUser,
+		Args: oneUser.Naming(cli.Name{HasPassword: true}),
 		Check: func(r cli.Request) (err error) {
 			name = r.Args[0]
 			switch before, after, hasPassword := strings.Cut(name, ":"); {

@@ -95,6 +95,7 @@ With users enabled, the command needs role root, and fails when the user loses i
 		Example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 backup run /var/lib/coordd-backup --keep 7d
   systemctl enable --now coordd-backup`,
 		LongRunning: true,
+		Needs:       cli.NeedsRoot,
 		Args:        backupDirectory,
 		Run: func(r cli.Request) (err error) {
 			cfg := datatool.BackupConfig{

@@ -22,6 +22,7 @@ and the alert. No file of the backup is deleted. A backup that still runs report
 The command asks each member at its client URL. It needs role root.`,
 	Example: `  coordctl backup forget`,
 	Formats: output.SimpleFormat,
+	Needs:   cli.NeedsRoot,
 	Run: func(r cli.Request) error {
 		wholeCluster := true
 		return cluster.ForTargets(&wholeCluster, forgetBackup)(r)

@@ -78,7 +78,8 @@ coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name t
   coordctl --endpoints 10.0.0.1:2379 snapshot save coordd_$(date +%Y%m%d_%H%M%S).db
   coordctl snapshot save /dev/stdout | gzip > coordd.db.gz
   coordctl snapshot save --for-etcd 3.6 to-etcd.db`,
-		Args: oneFile,
+		Needs: cli.NeedsRoot,
+		Args:  oneFile,
 		Check: func(r cli.Request) (err error) {
 			if *forEtcd == "" {
 				return nil

@@ -19,6 +19,7 @@ type Arity struct {
 	what           string                      // such as "a key"
 	nonEmpty       bool                        // no argument may be empty
 	checkEach      func(argument string) error // may be nil
+	names          []Name                      // of the first arguments
 }
 
 // Exactly needs n arguments. what describes them in an error, such as "a key and a value".
@@ -42,6 +43,12 @@ var AnyArguments = AtLeast(0, "")
 // Checking returns an arity that also passes each argument to a check.
 func (a Arity) Checking(check func(argument string) error) Arity {
 	a.checkEach = check
+	return a
+}
+
+// Naming returns an arity that says what the first arguments name, in their order. They are checked and completed accordingly.
+func (a Arity) Naming(names ...Name) Arity {
+	a.names = names
 	return a
 }
 

@@ -1,7 +1,7 @@
 // Package cli runs the commands of coordctl. It knows the global flags, connects to the cluster, and explains failures.
 //
-// A [Command] declares its help, arguments and output formats. Most commands then need only Ask, which gets a connected
-// [Request] and returns what to print:
+// A [Command] declares its help, its arguments and what they name, its rights and its output formats. Most commands then
+// need only Ask, which gets a connected [Request] and returns what to print:
 //
 //	Ask: func(r cli.Request) (output.Result, error) {
 //		resp, err := r.Get(r.Ctx, r.Args[0])
@@ -22,6 +22,7 @@ import (
 	"bufio"
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -45,6 +46,11 @@ type Command struct {
 
 	// ListedBy is the command that lists the names which this command takes. People who type "list" for a name are told of it.
 	ListedBy string
+
+	// Needs names the least grant that permits the command. One without it has that of its group, or else any user may run it.
+	Needs Rights
+	// FlagNames says what the values of flags name, for completion.
+	FlagNames map[string]Name
 
 	// These are checked in this order, before the command connects. If a change succeeded but printing failed, the user
 	// might repeat it.
@@ -70,23 +76,37 @@ func SetChoices(f *pflag.FlagSet, name string, values ...string) {
 }
 
 // Build returns a command and those below it in the form that cobra needs.
-func (s *Session) Build(c Command) *cobra.Command {
+func (s *Session) Build(c Command) *cobra.Command { return s.build(c, nil) }
+
+func (s *Session) build(c Command, groupNeeds Rights) *cobra.Command {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	if c.define != nil {
 		c = c.define(own)
 	}
-	cmd := &cobra.Command{Use: c.Use, Short: c.Short, Long: c.Long, Example: c.Example}
+	if c.Needs == nil {
+		c.Needs = groupNeeds
+	}
+
+	cmd := &cobra.Command{Use: c.Use, Short: c.Short, Long: c.Long, Example: c.Example, Args: c.Args.cleanNames}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.execute(s.newRequest(cmd, args)) }
 	flags := cmd.Flags()
 	if c.Ask == nil && c.Run == nil {
 		flags, cmd.RunE = cmd.PersistentFlags(), showGroup
 	}
 	flags.AddFlagSet(own)
+
+	if slices.ContainsFunc(c.Args.names, func(n Name) bool { return n.Suggest != nil }) {
+		cmd.ValidArgsFunction = s.complete(c.Args.names...)
+	}
+	for flag, name := range c.FlagNames {
+		_ = cmd.RegisterFlagCompletionFunc(flag, s.complete(name)) // the flag exists
+	}
+
 	if c.Edit != nil {
 		c.Edit(cmd)
 	}
 	for _, sub := range c.Sub {
-		cmd.AddCommand(s.Build(sub))
+		cmd.AddCommand(s.build(sub, c.Needs))
 	}
 	return cmd
 }
@@ -102,6 +122,7 @@ func showGroup(cmd *cobra.Command, args []string) error {
 // execute runs the command. It fails soon if no server listens at any endpoint, unless the command is long-running or has
 // --command-timeout. Its error explains why no response came; a long-running command warns.
 func (c Command) execute(r Request) error {
+	r.needs = c.Needs
 	if c.Offline {
 		return c.checkAndRun(r)
 	}

@@ -16,20 +16,23 @@ const completionTimeout = time.Second
 // description.
 type Completer func(r Request, typed string) ([]string, error)
 
-// Complete completes each argument with its own function, and a flag with the only one. There are no suggestions if the
+// complete completes each argument as its name says, and a flag as the only name says. There are no suggestions if the
 // cluster does not respond in time, or requires a password that is not set.
-func (s *Session) Complete(arguments ...Completer) cobra.CompletionFunc {
+func (s *Session) complete(names ...Name) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) (found []string, directive cobra.ShellCompDirective) {
 		directive = cobra.ShellCompDirectiveNoFileComp
 		cmd.SetErr(io.Discard) // warnings would disturb the command line that the user types
 		r := s.newRequest(cmd, args)
-		if len(args) >= len(arguments) || s.Prepare(cmd) != nil || s.lacksPassword() || r.discover() != nil {
+		if len(args) >= len(names) || names[len(args)].Suggest == nil {
+			return nil, directive
+		}
+		if s.Prepare(cmd) != nil || s.lacksPassword() || r.discover() != nil {
 			return nil, directive
 		}
 		defer r.UntilRefused(0, s.Addresses...)()
 		s.spec.DialTimeout, s.CommandTimeout = min(s.spec.DialTimeout, completionTimeout), min(s.CommandTimeout, completionTimeout)
 		_ = r.Call(func(r Request) (err error) { // the shell cannot show an error
-			found, err = arguments[len(args)](r, typed)
+			found, err = names[len(args)].Suggest(r, typed)
 			return err
 		})
 		found = slices.DeleteFunc(found, func(name string) bool { return !strings.HasPrefix(name, typed) })

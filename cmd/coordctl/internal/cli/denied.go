@@ -17,6 +17,18 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// Rights says what a command needs: it returns the advice for a user whom the cluster has refused the request.
+type Rights func(Request) string
+
+// Access is what a command does with keys.
+type Access int
+
+// The kinds of access.
+const (
+	Read Access = iota
+	Write
+)
+
 // LockGrantAdvice says how a user gets the lock, and every other recipe, of a name. user is "" if it is unknown.
 func LockGrantAdvice(user, name string) string {
 	return "an administrator permits this name with " + GrantLine(user, "--lock-prefix", name+"/")
@@ -27,100 +39,77 @@ func EtcdLayoutGrantAdvice(user, name string) string {
 	return "an administrator permits this name in etcd's layout too with " + GrantLine(user, "--prefix", name+"/")
 }
 
-// viewerGrantAdvice says how a user gets to see all holders.
-func viewerGrantAdvice(user string) string {
-	return "an administrator lets this user see all holders with " + GrantLine(user, "--role", reserved.RoleLockViewer)
-}
-
 // GrantLine returns the command that gives a user a permission, quoted for a hint. user is "" if it is unknown.
 func GrantLine(user, flag, value string) string {
 	return fmt.Sprintf("`coordctl credentials grant %s %s %s`", input.ShellWord(cmp.Or(user, "USER")), flag, input.ShellWord(value))
 }
 
-// callerName returns the name of the calling user, or "" if it is unknown.
-func (s *Session) callerName() string {
+// CallerName returns the name of the calling user, or "" if it is unknown.
+func (s *Session) CallerName() string {
 	config, _ := s.Config() // an error has ended the command earlier
 	return cmp.Or(config.Username, s.certifiedCaller())
 }
 
-// adviseOnDenied names the grant that any other command than those of adviseOnDeniedLock lacks.
-func (r Request) adviseOnDenied() string {
-	user := r.callerName()
-	_, path, _ := strings.Cut(r.Cmd.CommandPath(), " ")
-	group, _, _ := strings.Cut(path, " ")
-	switch group {
-	case "get", "watch", "history", "du", "put", "del", "undo":
-		if len(r.Args) == 0 && group != "du" || r.Changed("from-key") || len(r.Args) > 1 && group != "put" {
-			return allKeysAdvice(user, "the range")
+// NeedsRoot is for a command that no other grant permits.
+func NeedsRoot(r Request) string { return r.RoleAdvice(auth.Root) }
+
+// NeedsKey is for a command whose first argument is a key or a prefix.
+func NeedsKey(access Access) Rights {
+	return func(r Request) string { return r.KeyAdvice(r.Arg(0), access) }
+}
+
+// NeedsRange is for a command whose arguments are a key or a range of keys.
+func NeedsRange(access Access) Rights {
+	return func(r Request) string {
+		if len(r.Args) != 1 || r.Changed("from-key") {
+			return NeedsKeysOf("the range")(r)
 		}
-		writes := group == "put" || group == "del" || group == "undo"
-		return keyGrantAdvice(user, r.Arg(0), writes)
-	case "lease":
-		return allKeysAdvice(user, "the lease")
-	case "txn", "make-mirror", "run", "lock", "locks", "elect", "semaphore", "barrier", "latch":
-		return allKeysAdvice(user, "the command")
-	case "epoch":
-		return keyGrantAdvice(user, reserved.Epoch, path == "epoch bump")
+		return r.KeyAdvice(r.Args[0], access)
 	}
-	return roleGrantAdvice(user, auth.Root)
 }
 
-func allKeysAdvice(user, ofWhat string) string {
-	return fmt.Sprintf("it needs all keys of %s, which an administrator permits with %s", ofWhat, GrantLine(user, "--prefix", "PREFIX"))
+// NeedsKeysOf is for a command whose arguments do not tell its keys. what is, for example, "the lease".
+func NeedsKeysOf(what string) Rights {
+	return func(r Request) string {
+		return fmt.Sprintf("%s; it needs all keys of %s, which an administrator permits with %s",
+			r.noRole(), what, GrantLine(r.CallerName(), "--prefix", "PREFIX"))
+	}
 }
 
-// keyGrantAdvice names the least powerful built-in role for a reserved key, and for another key its directory.
-func keyGrantAdvice(user, key string, writes bool) string {
+// KeyAdvice names the least powerful built-in role for a reserved key, and for another key its directory.
+func (r Request) KeyAdvice(key string, access Access) string {
 	table := reserved.Table(reserved.Locksmith)
 	if e, ok := reserved.Find(table, key); ok {
-		if writes {
+		if access == Write {
 			e.Readers = nil
 		}
-		return roleGrantAdvice(user, slices.Concat(e.Readers, e.Writers, []string{auth.Root})[0])
+		return r.RoleAdvice(slices.Concat(e.Readers, e.Writers, []string{auth.Root})[0])
 	}
+
 	for _, prefix := range []string{key[:strings.LastIndexByte(key, '/')+1], key} {
 		if !slices.ContainsFunc(table, func(e reserved.Entry) bool { return strings.HasPrefix(e.Keys, prefix) }) {
-			return "an administrator permits reading and writing there with " + GrantLine(user, "--prefix", line.Printable(prefix))
+			return r.noRole() + "; an administrator permits reading and writing there with " +
+				GrantLine(r.CallerName(), "--prefix", line.Printable(prefix))
 		}
 	}
-	return roleGrantAdvice(user, auth.Root)
+	return NeedsRoot(r) // every prefix of the key includes reserved keys
 }
 
-func roleGrantAdvice(user, name string) string {
+// RoleAdvice says how the caller gets a built-in role.
+func (r Request) RoleAdvice(name string) string {
 	if name == reserved.RoleLocks {
-		return "it needs credentials with --locks, or with --lock-prefix for this name"
+		return r.noRole() + "; it needs credentials with --locks, or with --lock-prefix for this name"
 	}
-	return fmt.Sprintf("it needs the role %s, which an administrator gives with %s", name, GrantLine(user, "--role", name))
+	return fmt.Sprintf("%s; it needs the role %s, which an administrator gives with %s",
+		r.noRole(), name, GrantLine(r.CallerName(), "--role", name))
 }
 
-// adviseOnDeniedLock names the grant that a command for locks or other recipes lacks. It returns "" for other commands.
-func (r Request) adviseOnDeniedLock() string {
-	user := r.callerName()
-	_, path, _ := strings.Cut(r.Cmd.CommandPath(), " ")
-	group, _, _ := strings.Cut(path, " ")
-	name := r.Arg(0)
-	switch group {
-	case "run":
-		name = r.Cmd.Flag("lock").Value.String()
-	case "lock", "locks", "elect", "semaphore", "barrier", "latch":
-	default:
-		return ""
+// noRole says who was refused.
+func (r Request) noRole() string {
+	if r.Folder != "" && r.user == "" {
+		return "no role of the user in " + r.Folder + " permits it"
 	}
-	switch {
-	case r.Changed("prefix"): // no role of ours has those keys
-		return ""
-	case path == "locks" && r.Cmd.Flag("kind").Value.String() == "queue": // a viewer may not read their items
-		return LockGrantAdvice(user, cmp.Or(name, "NAME"))
-	case path == "locks", path == "semaphore status":
-		return viewerGrantAdvice(user)
-	case group == "locks" && strings.HasPrefix(name, reserved.Recipes): // a key, not a name
-		return LockGrantAdvice(user, "NAME")
-	case name == reserved.StartSlotsName && (group == "semaphore" || r.Changed("slots")):
-		return "this semaphore has locksmith's start slots, and needs --role reboots or --locks; choose another name for your own"
-	case r.Changed("etcd-layout") && r.Cmd.Flag("etcd-layout").Value.String() == "true":
-		return EtcdLayoutGrantAdvice(user, name)
-	}
-	return LockGrantAdvice(user, name)
+	return "no role of this user permits it"
 }
 
 // ExplainRefusal names the grant for a refused command, and replaces advice that does not fit a cluster with a secret.
@@ -129,14 +118,11 @@ func (r Request) ExplainRefusal(err error) error {
 		return err
 	}
 	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
-		if advice := r.adviseOnDeniedLock(); advice != "" {
-			return exit.WithAdvice(err, advice+r.endedCertificateAdvice())
+		advice := r.noRole()
+		if r.needs != nil {
+			advice = r.needs(r)
 		}
-		whom := "this user"
-		if r.Folder != "" && r.user == "" {
-			whom = "the user in " + r.Folder
-		}
-		return exit.WithAdvice(err, fmt.Sprintf("no role of %s permits it; %s", whom, r.adviseOnDenied())+r.endedCertificateAdvice())
+		return exit.WithAdvice(err, advice+r.endedCertificateAdvice())
 	}
 	switch {
 	case storeerr.Is(err, rpctypes.ErrAuthFailed) && strings.Contains(r.user, ":"):

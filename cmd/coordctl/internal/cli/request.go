@@ -26,6 +26,8 @@ type Request struct {
 	Args           []string
 	Stdout, Stderr io.Writer
 	WrapsChild     bool // the command runs another program; see UntilInterrupted
+
+	needs Rights // of the command; may be nil
 }
 
 func (s *Session) newRequest(cmd *cobra.Command, args []string) Request {

@@ -33,6 +33,7 @@ The alarm of full disks always ends by itself. It has the member ID 1684632427, 
 		Short:   "Clear all alarms",
 		Long:    `Clear all alarms and print them. An alarm comes back if its cause still exists.`,
 		Example: `  coordctl alarm disarm`,
+		Needs:   cli.NeedsRoot,
 		Ask: func(r cli.Request) (output.Result, error) {
 			return alarms(r.AlarmDisarm(r.Ctx, &clientv3.AlarmMember{}))
 		},

@@ -99,6 +99,15 @@ func withLoad(f *pflag.FlagSet, prefix string, rated bool, check func(cli.Reques
 	}
 }
 
+// needsLoad is for a command with the flags of withLoad.
+func needsLoad(r cli.Request) string {
+	value := func(flag string) string { return r.Cmd.Flag(flag).Value.String() }
+	if value("auto-compact") == "true" || value("auto-defrag") == "true" {
+		return cli.NeedsRoot(r)
+	}
+	return r.KeyAdvice(value("prefix"), cli.Write)
+}
+
 // checkUnused fails if the prefix already has keys.
 func (l *load) checkUnused(r cli.Request) error {
 	resp, err := r.Get(r.Ctx, l.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
@@ -243,6 +252,7 @@ The check passes if the cluster reaches more than 90 % of the rate, the slowest 
 deviation is at most 100 ms.`,
 		Example: `  coordctl check perf --load m --auto-compact`,
 		Formats: output.AllFormats,
+		Needs:   needsLoad,
 		Run: withLoad(f, "/etcdctl-check-perf/", true, func(r cli.Request, l *load) error {
 			start := time.Now()
 			measured := l.run(r.Ctx, r.Stderr)
@@ -293,6 +303,7 @@ func checkDatascaleCommand(f *pflag.FlagSet) cli.Command {
 1 KiB together. Loads: 10,000 keys (s), 100,000 (m), 1 million (l) or 3 million (xl). Afterwards it deletes the keys.`,
 		Example: `  coordctl check datascale --load m --auto-compact --auto-defrag`,
 		Formats: output.AllFormats,
+		Needs:   needsLoad,
 		Run: withLoad(f, "/etcdctl-check-datascale/", false, func(r cli.Request, l *load) error {
 			before, err := residentMemory(r)
 			if err != nil {

@@ -24,6 +24,7 @@ report the result, coordctl stops: that member may still be busy, and the next o
 		Example: `  coordctl defrag
   coordctl defrag --cluster`,
 		Formats: output.AllFormats,
+		Needs:   cli.NeedsRoot,
 		Run:     ForTargets(cluster, defragEach),
 	}
 }

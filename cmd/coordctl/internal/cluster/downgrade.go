@@ -21,6 +21,7 @@ The downgrade ends when all servers have the target version, or with downgrade c
 	Example: `  coordctl downgrade validate 3.6
   coordctl downgrade enable 3.6
   coordctl downgrade cancel`,
+	Needs: cli.NeedsRoot,
 	Sub: []cli.Command{{
 		Use:     "validate <TARGET_VERSION>",
 		Short:   "Check whether a downgrade to a version is possible",

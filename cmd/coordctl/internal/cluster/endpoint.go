@@ -214,6 +214,7 @@ same compaction, their data differ.
 This can take minutes for a large store and has no time limit unless you set --command-timeout.`,
 		Example: `  coordctl endpoint hashkv --cluster --rev 1200`,
 		Formats: output.TableFormats,
+		Needs:   cli.NeedsRoot,
 		Run:     ForTargets(cluster, func(r cli.Request, targets []string) error { return showHashes(r, targets, *rev) }),
 	}
 }

@@ -35,6 +35,7 @@ var memberCommand = cli.Command{
 
 If the machine was started with --join, it becomes an observer. It gets no vote until 'coordctl member keep --allow NAME'.`,
 			Example: `  coordctl member remove 8e9e05c52164694d`,
+			Needs:   cli.NeedsRoot,
 			Args:    oneMember,
 			Check:   checkMember,
 			Ask: func(r cli.Request) (output.Result, error) {
@@ -46,6 +47,7 @@ If the machine was started with --join, it becomes an observer. It gets no vote 
 			Short:   "Turn a learner into a voting member",
 			Long:    "Turn a learner into a voting member. The cluster refuses until the learner has caught up with the leader.",
 			Example: `  coordctl member promote 8e9e05c52164694d`,
+			Needs:   cli.NeedsRoot,
 			Args:    oneMember,
 			Check:   checkMember,
 			Ask: func(r cli.Request) (output.Result, error) {
@@ -55,7 +57,7 @@ If the machine was started with --join, it becomes an observer. It gets no vote 
 		}},
 }
 
-var oneMember = cli.Exactly(1, "a member ID")
+var oneMember = cli.Exactly(1, "a member ID").Naming(cli.Member)
 
 func checkMember(r cli.Request) error {
 	if _, err := strconv.ParseUint(r.Args[0], 16, 64); err != nil {
@@ -88,6 +90,7 @@ func memberUpdateCommand(f *pflag.FlagSet) cli.Command {
 		Use:     "update <memberID>",
 		Short:   "Change the peer URLs of a member",
 		Example: `  coordctl member update 8e9e05c52164694d --peer-urls=https://10.0.0.5:2380`,
+		Needs:   cli.NeedsRoot,
 		Args:    oneMember,
 		Check: func(r cli.Request) error {
 			if err := checkMember(r); err != nil {
@@ -202,7 +205,8 @@ Use --learner to add a member safely. A learner receives all data but does not v
 keeps its majority even if the new server does not start.`,
 		Example: `  coordctl member add n4 --peer-urls=https://10.0.0.4:2380 --learner
   coordctl member add n4 --peer-urls=https://10.0.0.4:2380`,
-		Args: cli.AnyArguments,
+		Needs: cli.NeedsRoot,
+		Args:  cli.AnyArguments.Naming(cli.NewName),
 		Check: func(r cli.Request) error {
 			if err := checkMemberName(r.Args); err != nil {
 				return err
@@ -270,7 +274,8 @@ var moveLeaderCommand = cli.Command{
 in --endpoints.`,
 	Example: `  coordctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader n2`,
 	Formats: output.MessageFormats,
-	Args:    cli.OneNonEmpty("the ID or the name of a member"),
+	Needs:   cli.NeedsRoot,
+	Args:    cli.OneNonEmpty("the ID or the name of a member").Naming(cli.Member.AsTyped()),
 	Run:     func(r cli.Request) error { return r.Timed(moveLeader) },
 }
 

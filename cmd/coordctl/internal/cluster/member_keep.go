@@ -36,6 +36,7 @@ A machine that holds a reboot slot keeps its vote. 'coordctl member plan' shows 
   coordctl member keep --pause
   coordctl member keep --bar n4      # another machine gets its vote; 'member retire' waits for that
   coordctl member keep --allow n4`,
+		Needs: cli.NeedsRoot,
 		Check: func(cli.Request) error {
 			if *pause && *resume {
 				return exit.BadArguments("--pause excludes --resume")

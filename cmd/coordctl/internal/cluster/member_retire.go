@@ -25,7 +25,8 @@ The exit code is 0 when it may stop.
 The machine becomes an observer, and gets no vote until 'coordctl member keep --allow NAME'. That also holds if you interrupt
 the command. It needs another machine with --join, or fewer wanted voters. It has no time limit unless you set --command-timeout.`,
 	Example: `  coordctl member retire n2 && ssh n2 poweroff`,
-	Args:    cli.OneNonEmpty("the name or the ID of a machine"),
+	Needs:   cli.NeedsRoot,
+	Args:    cli.OneNonEmpty("the name or the ID of a machine").Naming(cli.NewName),
 	Run:     func(r cli.Request) error { return r.Connect(retire) },
 }
 

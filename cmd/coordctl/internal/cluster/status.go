@@ -54,6 +54,7 @@ Exit codes:
 		Example: `  coordctl status
   coordctl status members space -w json`,
 		Formats: "json, simple, table", // the last two are the same
+		Needs:   func(r cli.Request) string { return r.RoleAdvice(reserved.RoleStatusViewer) },
 		Args:    cli.AnyArguments,
 		Check:   checkAreas,
 		Edit:    failAsUnknown,

@@ -20,7 +20,8 @@ var Command = cli.Command{
 	Example: `  coordctl credentials new web-7 --role reboots
   coordctl credentials grant web-7 --lock-prefix cron/
   coordctl credentials renew web-7`,
-	Sub: []cli.Command{cli.WithFlags(newCredentialsCommand), cli.WithFlags(grantCredentialsCommand), cli.WithFlags(renewCredentialsCommand), cli.WithFlags(refreshCredentialsCommand), cli.WithFlags(kubernetesCredentialsCommand)},
+	Needs: cli.NeedsRoot,
+	Sub:   []cli.Command{cli.WithFlags(newCredentialsCommand), cli.WithFlags(grantCredentialsCommand), cli.WithFlags(renewCredentialsCommand), cli.WithFlags(refreshCredentialsCommand), cli.WithFlags(kubernetesCredentialsCommand)},
 }
 
 func newCredentialsCommand(f *pflag.FlagSet) cli.Command {
@@ -88,7 +89,7 @@ cannot renew its locks, and loses them within their TTL. Running commands of coo
 The user's certificates end too. The folder gets a new one if it had one, or with --certificate. That needs the secret.`,
 		Example: `  coordctl credentials renew web-7`,
 		Formats: output.PlainFormats,
-		Args:    cli.OneNonEmpty("the name of a user"),
+		Args:    cli.OneNonEmpty("the name of a user").Naming(cli.User.AsTyped()),
 		Run:     func(r cli.Request) error { return i.run(r, i.renew) },
 	}
 }

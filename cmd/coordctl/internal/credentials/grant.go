@@ -23,7 +23,7 @@ The command prints the roles that it grants. 'coordctl user revoke-role NAME ROL
 		Example: `  coordctl credentials grant shop --lock-prefix shop/
   coordctl credentials grant alice --role lock-viewer`,
 		Formats: output.PlainFormats,
-		Args:    cli.OneNonEmpty("the name of a user"),
+		Args:    cli.OneNonEmpty("the name of a user").Naming(cli.User.AsTyped()),
 		Check:   wanted.check,
 		Run: func(r cli.Request) error {
 			return r.Connect(func(r cli.Request) error {

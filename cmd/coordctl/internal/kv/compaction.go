@@ -25,6 +25,7 @@ it then has no time limit unless you set --command-timeout.`,
 		Example: `  coordctl compaction 1200
   coordctl compaction --physical 1200`,
 		Formats: output.AllFormats,
+		Needs:   cli.NeedsRoot,
 		Args:    cli.Exactly(1, "a revision"),
 		Check: func(r cli.Request) (err error) {
 			if rev, err = input.Signed(r.Args[0], input.Count); err != nil {

@@ -40,7 +40,8 @@ With a range end but without --range, the command waits %v first, so that you ca
 		Example: `  coordctl del greeting
   coordctl del --prefix /services/web/
   coordctl del --range a f                  # the keys from a up to, but not including, f`,
-		Args: cli.AnyArguments,
+		Needs: cli.NeedsRange(cli.Write),
+		Args:  cli.AnyArguments.Naming(cli.Key, cli.Key),
 		Check: func(r cli.Request) (err error) {
 			op, err = parse(r.Args)
 			if confirmed, _ := f.GetBool("range"); err == nil && len(r.Args) == 2 && !confirmed {

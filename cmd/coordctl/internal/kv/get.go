@@ -102,7 +102,8 @@ func getCommand(f *pflag.FlagSet) cli.Command {
   coordctl get --prefix /jobs/ --sort-by CREATE --order DESCEND --limit 1
   coordctl get greeting --at '10 minutes ago'`,
 		Formats: output.AllFormats,
-		Args:    cli.AnyArguments,
+		Needs:   cli.NeedsRange(cli.Read),
+		Args:    cli.AnyArguments.Naming(cli.Key, cli.Key),
 		Check: func(r cli.Request) (err error) {
 			op, err = parse(r.Args)
 			switch {

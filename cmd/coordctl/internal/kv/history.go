@@ -30,6 +30,7 @@ release or etcd made the change.`,
 		Example: `  coordctl history /config/limit
   coordctl history /config/limit --limit 3 -w json`,
 		Formats: output.TableFormats,
+		Needs:   cli.NeedsKey(cli.Read),
 		Args:    cli.Exactly(1, "a key"),
 		Ask: func(r cli.Request) (output.Result, error) {
 			if *limit < 1 {

@@ -26,6 +26,7 @@ func leaseCommand() cli.Command {
 		Example: `  coordctl lease grant 60
   coordctl put --lease 694d7c1cbd2c8a0a /services/web/1 10.0.0.7:8080
   coordctl lease keep-alive 694d7c1cbd2c8a0a`,
+		Needs: cli.NeedsKeysOf("the lease"),
 		Sub: []cli.Command{cli.WithFlags(leaseTimeToLiveCommand), cli.WithFlags(leaseKeepAliveCommand), {
 			Use:   "grant <ttl>",
 			Short: "Create a lease that expires after ttl seconds unless renewed",
@@ -64,7 +65,7 @@ func leaseCommand() cli.Command {
 	}
 }
 
-var oneLease = cli.Exactly(1, "a lease ID")
+var oneLease = cli.Exactly(1, "a lease ID").Naming(cli.Lease)
 
 func checkLease(r cli.Request) error {
 	_, err := parseLeaseID(r.Args[0])

@@ -56,6 +56,7 @@ Every %v the command prints how many keys it has written or deleted so far.`, hu
   coordctl make-mirror --prefix /a/ --dest-prefix /b/ --rev 1200 --dest-credentials mirror 10.9.0.1:2379`,
 		LongRunning: true,
 		Formats:     output.AllFormats,
+		Needs:       cli.NeedsKeysOf("the command"),
 		Args:        cli.Between(0, 1, "one destination"),
 		Run: func(r cli.Request) error {
 			switch {

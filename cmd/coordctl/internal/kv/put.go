@@ -75,7 +75,8 @@ If a key or value begins with '-', write '--' before it.`,
   coordctl put certificate <server.pem
   coordctl put offset -- -5
   coordctl put --lease 694d7c1cbd2c8a0a /services/web/1 10.0.0.7:8080`,
-		Args: cli.AnyArguments,
+		Needs: cli.NeedsKey(cli.Write),
+		Args:  cli.AnyArguments.Naming(cli.Key),
 		Check: func(r cli.Request) (err error) {
 			stdin = input.Limit(r.Cmd.InOrStdin(), r.MaxRequestBytes())
 			op, err = parse(r.Args)

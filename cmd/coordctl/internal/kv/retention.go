@@ -32,7 +32,8 @@ With a retention, the alarm NOSPACE ends when every member has a tenth of its qu
 	Example: `  coordctl retention
   coordctl retention 7d
   coordctl retention off      # keep all history`,
-	Args: cli.Between(0, 1, "a duration or off"),
+	Needs: cli.NeedsRoot,
+	Args:  cli.Between(0, 1, "a duration or off"),
 	Check: func(r cli.Request) (err error) {
 		if len(r.Args) > 0 {
 			_, err = parseRetention(r.Args[0])

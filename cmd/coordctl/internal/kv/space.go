@@ -31,6 +31,7 @@ take: coordctl compaction frees it.`,
 		Example: `  coordctl du
   coordctl du /registry/ --depth 2`,
 		Formats: output.AllFormats,
+		Needs:   cli.NeedsKey(cli.Read),
 		Args:    optionalPrefix,
 		Ask: func(r cli.Request) (output.Result, error) {
 			return usageOf(r, &coordv1.GetUsageRequest{Prefix: []byte(r.Arg(0)), Depth: *depth})
@@ -38,7 +39,7 @@ take: coordctl compaction frees it.`,
 	}
 }
 
-var optionalPrefix = cli.Between(0, 1, "at most one prefix")
+var optionalPrefix = cli.Between(0, 1, "at most one prefix").Naming(cli.Key)
 
 func limitCommand(f *pflag.FlagSet) cli.Command {
 	keys := f.Int64("keys", 0, "maximum number of keys; 0: no limit")
@@ -59,7 +60,13 @@ those of a queue's consumer, can exceed limits by a small reserve.`,
   coordctl limit /teams/a/ --keys 0 --bytes 0   # ends the limit
   coordctl limit`,
 		Formats: output.AllFormats,
-		Args:    optionalPrefix,
+		Needs: func(r cli.Request) string {
+			if r.Changed("keys") || r.Changed("bytes") {
+				return cli.NeedsRoot(r)
+			}
+			return r.KeyAdvice(r.Arg(0), cli.Read)
+		},
+		Args: optionalPrefix,
 		Check: func(r cli.Request) (err error) {
 			if r.Changed("bytes") {
 				size, err = parseLimitBytes(r, *bytes)

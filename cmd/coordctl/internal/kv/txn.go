@@ -46,7 +46,8 @@ Quote words with spaces: "…" with escapes as in Go, or '…' without escapes.`
   get greeting
 
   END`,
-		Args: cli.Between(0, 0, "no arguments: the transaction comes from standard input"),
+		Needs: cli.NeedsKeysOf("the command"),
+		Args:  cli.Between(0, 0, "no arguments: the transaction comes from standard input"),
 		Check: func(r cli.Request) error {
 			prompt := io.Discard
 			if *interactive {

@@ -53,6 +53,7 @@ The backup may be that of any cluster, and keys that it lacks are deleted: try -
   coordctl undo /config/ --prefix --to 2026-12-22T10:00 --dry-run
   coordctl undo /config/ --prefix --rev 1200 --from /var/lib/coordd-backup`,
 		Formats: output.PlainFormats,
+		Needs:   cli.NeedsRange(cli.Write),
 		Args:    cli.Exactly(1, "a key"),
 		Check:   u.check,
 		Run:     u.run,

@@ -48,7 +48,8 @@ You can also set the key in COORDCTL_WATCH_KEY and COORDCTL_WATCH_RANGE_END, or 
   coordctl watch -i                         # then type: watch --prefix /services/`,
 		LongRunning: true,
 		Formats:     output.MessageFormats,
-		Args:        cli.AnyArguments,
+		Needs:       cli.NeedsRange(cli.Read),
+		Args:        cli.AnyArguments.Naming(cli.Key, cli.Key),
 		Run: func(r cli.Request) error {
 			if *interactive {
 				return r.Follow(watchInteractively)

@@ -39,6 +39,7 @@ Exit codes:
   coordctl barrier wait upgrade --timeout 10m && start-service
   coordctl barrier release upgrade
   coordctl barrier enter start --parties 3`,
+	Needs: needsName,
 	Sub: []cli.Command{cli.WithFlags(barrierHoldCommand), cli.WithFlags(barrierWaitCommand), cli.WithFlags(barrierEnterCommand), {
 		Use:     "release NAME",
 		Short:   "Open a barrier",
@@ -49,7 +50,7 @@ Exit codes:
 	}},
 }
 
-var barrierName = cli.Exactly(1, "the name of a barrier")
+var barrierName = cli.Exactly(1, "the name of a barrier").Naming(nameBelow(recipes.DefaultBarrierPrefix))
 
 func barrierHoldCommand(f *pflag.FlagSet) cli.Command {
 	reason := f.String("reason", "", "why it is closed, shown to others")
@@ -58,7 +59,7 @@ func barrierHoldCommand(f *pflag.FlagSet) cli.Command {
 		Short:   "Close a barrier",
 		Long:    `Close a barrier. It stays closed until coordctl barrier release. The exit code is 124 if it is already closed.`,
 		Example: `  coordctl barrier hold upgrade --reason "schema 42"`,
-		Args:    barrierName,
+		Args:    barrierName.Naming(cli.NewName),
 		Run: runBarrierCall(func(r request) error {
 			err := recipes.NewBarrier(r.owner, r.Args[0], &recipes.BarrierOptions{Reason: *reason}).Hold(r.Ctx)
 			if errors.Is(err, recipes.ErrLocked) {
@@ -148,7 +149,7 @@ If a step needs the results of the step before, use coordctl latch: see docs/gui
   coordctl barrier enter load-test --parties 10 -- run-load`,
 		LongRunning: true,
 		Formats:     output.PlainFormats,
-		Args:        cli.AtLeast(1, "the name of a barrier"),
+		Args:        cli.AtLeast(1, "the name of a barrier").Naming(nameBelow(recipes.DefaultDoubleBarrierPrefix)),
 		Check: func(r cli.Request) error {
 			if err := cli.CheckRange("--parties", int64(*parties), 1, recipes.MaxParties); err != nil {
 				return err
@@ -217,12 +218,13 @@ Exit codes:
   coordctl latch count-down index shard-b
   coordctl latch wait index --timeout 1h
   coordctl latch delete index`,
+		Needs: needsName,
 		Sub: []cli.Command{cli.WithFlags(latchWaitCommand), {
 			Use:     "set NAME COUNT",
 			Short:   "Create a latch",
 			Long:    `Create a latch for a number of operations. If it already exists with the same count, nothing changes.`,
 			Example: `  coordctl latch set index 2`,
-			Args:    cli.Exactly(2, "a name and a count"),
+			Args:    cli.Exactly(2, "a name and a count").Naming(cli.NewName),
 			Check: func(r cli.Request) (err error) {
 				if count, err = input.Count(r.Args[1]); err != nil || count < 1 || count > recipes.MaxLatchCount {
 					return exit.BadArguments("the count %q must be a number from 1 to %d", r.Args[1], recipes.MaxLatchCount)
@@ -235,7 +237,7 @@ Exit codes:
 			Short:   "Report that an operation is done",
 			Long:    `Report that an operation is done. After an error, report it again: it counts only once.`,
 			Example: `  coordctl latch count-down index shard-a`,
-			Args:    cli.Exactly(2, "a name and an operation"),
+			Args:    cli.Exactly(2, "a name and an operation").Naming(nameBelow(recipes.DefaultLatchPrefix)),
 			Run:     runBarrierCall(func(r request) error { return r.latch().CountDown(r.Ctx, r.Args[1]) }),
 		}, {
 			Use:     "delete NAME",
@@ -259,7 +261,7 @@ Exit codes:
 	}
 }
 
-var latchName = cli.Exactly(1, "the name of a latch")
+var latchName = cli.Exactly(1, "the name of a latch").Naming(nameBelow(recipes.DefaultLatchPrefix))
 
 // latch returns the latch that the first argument names.
 func (r request) latch() *recipes.Latch { return recipes.NewLatch(r.owner, r.Args[0], nil) }

@@ -42,7 +42,8 @@ coordctl locks ask NAME --kind election asks the leader to resign. It prints the
 		LongRunning: true,
 		Formats:     output.AllFormats,
 		ListedBy:    "coordctl locks --kind election",
-		Args:        cli.Between(1, 2, "the name of an election, and may have a proposal"),
+		Needs:       needsName,
+		Args:        cli.Between(1, 2, "the name of an election, and may have a proposal").Naming(heldAs("election")),
 		Check:       func(cli.Request) error { return checkTTL(*ttlSeconds) },
 		Run: func(r cli.Request) error {
 			switch {

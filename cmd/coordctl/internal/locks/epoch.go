@@ -17,6 +17,7 @@ before clients connect again.`,
 	Example: `  coordctl epoch
   coordctl epoch bump`,
 	Formats: output.PlainFormats,
+	Needs:   func(r cli.Request) string { return r.KeyAdvice(recipes.EpochKey, cli.Read) },
 	Ask: func(r cli.Request) (output.Result, error) {
 		epoch, _, err := recipes.ReadEpoch(r.Ctx, r)
 		return output.Number("Epoch", epoch), err
@@ -29,6 +30,7 @@ before clients connect again.`,
   systemctl start etcd
   coordctl epoch bump`,
 		Formats: output.PlainFormats,
+		Needs:   cli.NeedsRoot,
 		Ask: func(r cli.Request) (output.Result, error) {
 			epoch, err := recipes.BumpEpoch(r.Ctx, r)
 			return output.Number("Epoch", epoch), err

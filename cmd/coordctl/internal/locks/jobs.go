@@ -40,10 +40,11 @@ their own jobs, and those with --role lock-viewer see all.`,
 	Example: `  coordctl jobs
   coordctl jobs report -w json
   coordctl jobs forget report`,
+	Needs:    needsJobs,
 	Sub:      []cli.Command{jobsRetryCommand, jobsCancelCommand, jobsForgetCommand},
 	Formats:  "json, simple, table",
 	ListedBy: "coordctl jobs",
-	Args:     cli.OptionalNonEmpty("at most one name"),
+	Args:     cli.OptionalNonEmpty("at most one name").Naming(jobName),
 	Ask: func(r cli.Request) (output.Result, error) {
 		now := time.Now()
 		if len(r.Args) == 0 {
@@ -54,6 +55,8 @@ their own jobs, and those with --role lock-viewer see all.`,
 		return output.Result{JSON: jobList{[]recipes.Job{job}}, Text: func(t *output.Text) { writeRuns(t, job, now) }}, jobError(r, err)
 	},
 }
+
+var oneJob = cli.OneNonEmpty("the name of a job").Naming(jobName)
 
 type jobList struct {
 	Jobs []recipes.Job `json:"jobs"`
@@ -66,7 +69,7 @@ var jobsForgetCommand = cli.Command{
 afterwards runs it, also for a due time for which it has run before. coordctl refuses while the job runs.`,
 	Example: `  coordctl jobs forget report`,
 	Formats: output.RecordFormats,
-	Args:    cli.OneNonEmpty("the name of a job"),
+	Args:    oneJob,
 	Ask: func(r cli.Request) (output.Result, error) {
 		err := recipes.ForgetJob(r.Ctx, r.Client, r.Arg(0))
 		return output.Result{JSON: map[string]string{"forgotten": r.Arg(0)}, Text: func(t *output.Text) { t.Linef("Forgot the job %s", r.Arg(0)) }}, jobError(r, err)

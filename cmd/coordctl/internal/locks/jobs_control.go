@@ -21,7 +21,7 @@ so repair it first. retry starts nothing itself: run the job's line of the cront
 then the job is overdue. A start always takes the latest due time, so an older one cannot be repeated.`,
 	Example: `  coordctl jobs retry report`,
 	Formats: output.RecordFormats,
-	Args:    cli.OneNonEmpty("the name of a job"),
+	Args:    oneJob,
 	Ask:     retryJob,
 }
 
@@ -35,7 +35,7 @@ The command of a run in progress gets TERM, and the service of lock-timer@ is st
 running, until it has ended. If it ignores TERM, or belongs to Python, Node or an earlier release, end it on its host.`,
 	Example: `  coordctl jobs cancel report`,
 	Formats: output.RecordFormats,
-	Args:    cli.OneNonEmpty("the name of a job"),
+	Args:    oneJob,
 	Ask:     cancelJob,
 }
 

@@ -42,7 +42,8 @@ file has data for it. Use coordctl run for such input, and for fencing tokens.`,
 		LongRunning: true,
 		Formats:     output.AllFormats,
 		ListedBy:    "coordctl locks",
-		Args:        cli.AtLeast(1, "the name of a lock, and may have a command"),
+		Needs:       needsName,
+		Args:        cli.AtLeast(1, "the name of a lock, and may have a command").Naming(heldAs("lock")),
 		Run: func(r cli.Request) error {
 			if err := r.CheckFormat(output.PlainFormats); err != nil && !o.etcdLayout {
 				return err

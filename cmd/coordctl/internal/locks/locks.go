@@ -68,10 +68,11 @@ With --watch -w json, each list is one line.`,
   coordctl locks --kind latch
   coordctl locks ask nightly-backup --reason "maintenance at noon"
   coordctl locks break nightly-backup --reason "web1 burnt down"`,
+		Needs:    q.needsToShow,
 		Sub:      []cli.Command{cli.WithFlags(locksAskCommand), cli.WithFlags(locksBreakCommand)},
 		Formats:  output.TableFormats,
 		ListedBy: "coordctl locks",
-		Args:     cli.AnyArguments,
+		Args:     cli.AnyArguments.Naming(heldAsKind),
 		Check:    q.check,
 		Run: func(r cli.Request) error {
 			if *watch {
@@ -290,13 +291,4 @@ func (l listings) printAfter(r cli.Request, previous *listings, screen bool) err
 	}
 	_, err := io.WriteString(r.Stdout, separator)
 	return r.PrintUnless(l.result(), err)
-}
-
-// NamesInUse returns the names of one kind that have holders or waiters, or those of all kinds for "".
-func NamesInUse(r cli.Request, kind string) (names []string, err error) {
-	found, err := queryOfKind(kind).list(r, nil)
-	for _, l := range found.Listings {
-		names = append(names, l.Name)
-	}
-	return names, err
 }

@@ -41,7 +41,8 @@ break. The exit code is 1 if nobody holds NAME, and 128 if NAME exists in severa
 		Example: `  coordctl locks ask nightly-backup --reason "maintenance at noon"
   coordctl locks ask scheduler --kind election`,
 		Formats: output.PlainFormats,
-		Args:    cli.Exactly(1, "one name"),
+		Needs:   a.needs,
+		Args:    cli.Exactly(1, "one name").Naming(heldAsKind),
 		Check:   a.check,
 		Run:     a.run,
 	}
@@ -68,7 +69,8 @@ On a terminal, coordctl asks for confirmation; elsewhere it needs --force. The e
   coordctl locks break --kind semaphore builders --reason "stuck" --force
   coordctl locks break /coordd/locks/report/q/w/0123456789abcdef0123456789abcdef --reason "wrong queue" --force`,
 		Formats: output.PlainFormats,
-		Args:    cli.Exactly(1, "one name or key, and --reason"),
+		Needs:   a.needs,
+		Args:    cli.Exactly(1, "one name or key, and --reason").Naming(heldAsKind),
 		Check:   a.check,
 		Run: func(r cli.Request) error {
 			if a.reason == "" {

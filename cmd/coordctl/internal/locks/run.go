@@ -121,6 +121,8 @@ func runCommand(f *pflag.FlagSet) cli.Command {
   coordctl run --lock report --schedule '02:00 Europe/Berlin' -- report --mail   # in a timer or cron, on each host`,
 		Edit:        func(cmd *cobra.Command) { cmd.Flags().SetInterspersed(false) }, // flags after the command's name belong to the command
 		LongRunning: true,
+		Needs:       o.needs,
+		FlagNames:   map[string]cli.Name{"lock": heldByRun},
 		Args:        cli.AnyArguments,
 		Check: func(r cli.Request) error {
 			if err := names.check(); err != nil {

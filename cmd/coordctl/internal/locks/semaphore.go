@@ -21,6 +21,7 @@ slots of a client that crashes become free.`,
 		Example: `  coordctl semaphore limit builders 4
   coordctl semaphore acquire builders -n 2 -- make -j2
   coordctl semaphore status builders`,
+		Needs: needsSemaphore,
 		Sub: []cli.Command{cli.WithFlags(semaphoreAcquireCommand), {
 			Use:   "limit NAME [LIMIT]",
 			Short: "Show or set the limit of a semaphore",
@@ -28,7 +29,7 @@ slots of a client that crashes become free.`,
 			Example: `  coordctl semaphore limit builders
   coordctl semaphore limit builders 8`,
 			Formats: output.PlainFormats,
-			Args:    cli.Between(1, 2, "the name of a semaphore, and may have a new limit"),
+			Args:    cli.Between(1, 2, "the name of a semaphore, and may have a new limit").Naming(heldAs("semaphore")),
 			Check: func(r cli.Request) (err error) {
 				if len(r.Args) == 1 {
 					return nil
@@ -48,7 +49,8 @@ slots of a client that crashes become free.`,
 			Example: `  coordctl semaphore status builders
   coordctl semaphore status builders -w json`,
 			Formats: output.TableFormats,
-			Args:    cli.AtLeast(1, "the name of a semaphore (coordctl locks --kind semaphore shows all)"),
+			Needs:   needsViewer,
+			Args:    cli.AtLeast(1, "the name of a semaphore (coordctl locks --kind semaphore shows all)").Naming(heldAs("semaphore")),
 			Run:     func(r cli.Request) error { return r.Call(queryOfKind("semaphore").show) },
 		}},
 	}
@@ -85,7 +87,7 @@ Exit codes without a command:
   coordctl semaphore acquire licences --reason "by hand"                  # until Ctrl-C`,
 		LongRunning: true,
 		Formats:     output.PlainFormats,
-		Args:        cli.AtLeast(1, "the name of a semaphore, and may have a command after --"),
+		Args:        cli.AtLeast(1, "the name of a semaphore, and may have a command after --").Naming(heldAs("semaphore")),
 		Check: func(r cli.Request) error {
 			if err := cli.CheckRange("--limit", o.limit, 1, recipes.MaxLimit); err != nil && r.Changed("limit") {
 				return err
