@@ -15,6 +15,10 @@ const (
 	maxExpire = 500
 	// maxCheckpoint limits the leases that one log entry checkpoints.
 	maxCheckpoint = 1000
+	// checkpointPause follows the checkpoint of each lease, which limits them to 2,000 a second. A lease gets one when its
+	// renewal is late, and that renewal must then write to the log too. Without a limit, many late renewals make all
+	// others late. Without its checkpoint, a lease only lives longer under the next leader.
+	checkpointPause = 500 * time.Microsecond
 	// The expirer sleeps until the next deadline, but at least minInterval, so that leases that expire
 	// together share an entry, and at most maxInterval, because the TTL of a new lease begins only
 	// with the next check.
@@ -60,6 +64,7 @@ func (e *Expirer) Lead(ctx context.Context, term uint64) {
 	// due are leases that the table has returned as expired and that still exist. A failed proposal
 	// may still be applied, so due leases are proposed again and cannot be renewed in the meantime.
 	var due []lease.Lease
+	var nextCheckpoints time.Time
 	check := func() (interval time.Duration) {
 		if !e.keepsUp(&lost) {
 			return minInterval
@@ -69,7 +74,10 @@ func (e *Expirer) Lead(ctx context.Context, term uint64) {
 		if len(due) > 0 && e.expire(ctx, term, due) {
 			due, more = nil, len(due) == maxExpire
 		}
-		if e.checkpoint(ctx, term) || more {
+		if now := e.Now(); !now.Before(nextCheckpoints) {
+			nextCheckpoints = now.Add(time.Duration(e.checkpoint(ctx, term)) * checkpointPause)
+		}
+		if more {
 			return 0
 		}
 		return interval
@@ -112,18 +120,19 @@ func (e *Expirer) expire(ctx context.Context, term uint64, due []lease.Lease) bo
 	return e.propose(ctx, request, "cannot expire leases", "leases", len(due))
 }
 
-// checkpoint proposes the checkpoints that are due, and returns whether more may be due now.
-func (e *Expirer) checkpoint(ctx context.Context, term uint64) (more bool) {
+// checkpoint proposes the checkpoints that are due, up to maxCheckpoint, and returns their number.
+func (e *Expirer) checkpoint(ctx context.Context, term uint64) int {
 	leases := e.Store.Leases().Checkpoints(e.Now(), maxCheckpoint)
 	if len(leases) == 0 {
-		return false
+		return 0
 	}
 	defer e.Store.Leases().Checkpointed()
 	request := &coordpb.LeaseCheckpointRequest{Term: term, Checkpoints: make([]*coordpb.LeaseCheckpoint, len(leases))}
 	for i, l := range leases {
 		request.Checkpoints[i] = &coordpb.LeaseCheckpoint{Id: int64(l.ID), RemainingTtlSeconds: l.RemainingSeconds, Life: l.Life}
 	}
-	return e.propose(ctx, request, "cannot save the remaining time of leases", "leases", len(leases)) && len(leases) == maxCheckpoint
+	e.propose(ctx, request, "cannot save the remaining time of leases", "leases", len(leases))
+	return len(leases)
 }
 
 // interval returns how long to sleep before the next check of the deadlines.

@@ -257,6 +257,33 @@ func TestCheckpoints(t *testing.T) {
 	})
 }
 
+// TestCheckpointsAreLimited checks many leases that become late together, as when their clients pause.
+func TestCheckpointsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const leases = 10_000
+		n := newNode(t)
+		for id := range int64(leases) {
+			n.grant(t, id+1, 100)
+		}
+		n.startExpirer(t)
+		checkpointed := func() (count int) {
+			for _, r := range n.checkpoints() {
+				count += len(r.Checkpoints)
+			}
+			return count
+		}
+
+		time.Sleep(52 * time.Second)
+		if got := checkpointed(); got > leases/2 {
+			t.Errorf("%d leases have got a checkpoint within 2 s, want at most %d", got, leases/2)
+		}
+		time.Sleep(10 * time.Second)
+		if got := checkpointed(); got != leases {
+			t.Errorf("%d of %d leases have got a checkpoint", got, leases)
+		}
+	})
+}
+
 func TestFailedCheckpointIsRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t)
