@@ -273,7 +273,7 @@ bench-growth: build peers ## what operations cost as keys, waiters, history and 
 bench-locks: build peers ## locks on coordd and on etcd, side by side, against what is claimed of them; about 7 minutes
 	$(GO) run ./e2e/bench -locks -duration 5s
 
-bench-sessions: bench-programs ## many sessions on coordd and on etcd: renewals, faults, expiry and the cost of each library; about 25 minutes
+bench-sessions: bench-programs ## many sessions on coordd and on etcd: renewals, faults, expiry and the cost of each library; about 30 minutes
 	$(GO) run ./e2e/bench -sessions
 
 bench-fanout: build peers ## many connections and watches, with observers and with etcd's gRPC proxies: bin/fanout.html; SHRINK=10 for a quick run
