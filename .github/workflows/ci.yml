@@ -57,7 +57,10 @@ jobs:
             /go/pkg/mod
             ~/.cache/go-build
             ~/.npm
-          key: ${{ matrix.stage }}-${{ hashFiles('**/go.sum', '*/*/package-lock.json', 'Makefile', '.ci/run') }}
+          # No pattern begins with **: it would also enter the Debian trees in bin/, which only root may read.
+          key: >-
+            ${{ matrix.stage }}-${{ hashFiles('go.sum', '.ci/*/go.sum', 'coordd/**/go.sum', 'e2e/**/go.sum', 'recipes/examples/*/go.sum',
+            'e2e/browser/package-lock.json', 'e2e/clients/node/package-lock.json', 'recipes/node/package-lock.json', 'Makefile', '.ci/run') }}
           restore-keys: ${{ matrix.stage }}-
       - run: .github/prepare-container.sh
       - run: .ci/run "$STAGE"

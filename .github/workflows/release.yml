@@ -42,6 +42,7 @@ jobs:
           name: release
       - run: sha256sum --check --strict SHA256SUMS
       - uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
+        if: ${{ !github.event.repository.private }} # attestations fail in most private repositories
         with:
           subject-checksums: SHA256SUMS
       - name: Publish the files
