@@ -2,14 +2,14 @@ unset -f coordd # the page starts it in the background
 example first-election 'coordd 2>'
 text first-election 'package main' >main.go
 
-# The clone stands in for the published module.
+# Without a network, the clone's go.mod stands in for what go mod tidy would write.
 export GOFLAGS="$GOFLAGS -mod=mod '-ldflags=-s -w'" GOPROXY=off GONOSUMDB='*'
 go() {
-	command go "$@"
-	[ "$1" = mod ] || return 0
-	sed '1s/.*/module scheduler/' "$CLONE/go.mod" >go.mod
-	cp "$CLONE/go.sum" .
-	command go mod edit -replace "github.com/coordd/coordd=$CLONE"
+	case "$1 ${2:-}" in
+	'mod init') sed '1s/.*/module scheduler/' "$CLONE/go.mod" >go.mod ;;
+	'mod tidy') cp "$CLONE/go.sum" . ;;
+	*) command go "$@" ;;
+	esac
 }
 example first-election 'go mod init'
 

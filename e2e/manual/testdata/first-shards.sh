@@ -13,15 +13,14 @@ example first-shards 'coordd 2>coordd.log'
 example first-shards 'createdb shop'
 text first-shards 'package main' >main.go
 
-# The clone stands in for the published module, and the module of e2e/databases has the version of the driver.
+# Without a network, the module of e2e/databases, which has the driver, stands in for what go mod tidy would write.
 export GOFLAGS="$GOFLAGS -mod=mod '-ldflags=-s -w'" GOPROXY=off GONOSUMDB='*'
 go() {
-	[ "$1" != get ] || return 0
-	command go "$@"
-	[ "$1" = mod ] || return 0
-	sed '1,/^module/s/^module .*/module outbox/' "$CLONE/e2e/databases/go.mod" >go.mod
-	sort -u "$CLONE/go.sum" "$CLONE/e2e/databases/go.sum" >go.sum
-	command go mod edit -replace "github.com/coordd/coordd=$CLONE"
+	case "$1 ${2:-}" in
+	'mod init') sed '1,/^module/s/^module .*/module outbox/' "$CLONE/e2e/databases/go.mod" >go.mod ;;
+	'mod tidy') sort -u "$CLONE/go.sum" "$CLONE/e2e/databases/go.sum" >go.sum ;;
+	*) command go "$@" ;;
+	esac
 }
 example first-shards 'go mod init'
 

@@ -1,12 +1,11 @@
 on_client clients --lock-prefix jobs/
 example clients 'coordctl run'
 
-# The clone stands in for the published module.
+# Without a network, the clone's go.mod stands in for what go mod tidy would write.
 export GOFLAGS="$GOFLAGS -mod=mod" GOPROXY=off GONOSUMDB='*'
 sed '1s/.*/module reader/' "$CLONE/go.mod" >go.mod
 cp "$CLONE/go.sum" .
-go mod edit -replace "github.com/coordd/coordd=$CLONE"
-example clients 'go get'
+example clients 'go mod edit'
 cat >main.go <<'GO'
 package main
 
