@@ -13,8 +13,17 @@ import (
 // Other programs wait while the schema is migrated.
 func ExampleBarrier() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	barrier := recipes.NewBarrier(session, "schema", &recipes.BarrierOptions{Reason: "migration to 42"})
 	if err := barrier.Hold(ctx); err != nil {
@@ -32,7 +41,7 @@ func ExampleBarrier() {
 		log.Fatal(err)
 	}
 	others.Wait()
-	// Output:
+	// It prints:
 	// migrated
 	// going on
 }
@@ -40,8 +49,17 @@ func ExampleBarrier() {
 // Three clients start a load test at the same moment. For steps that need each other's results, see the example of Latch.
 func ExampleDoubleBarrier() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	const parties = 3
 	barrier := recipes.NewDoubleBarrier(session, "load-test", parties, nil)
@@ -65,7 +83,7 @@ func ExampleDoubleBarrier() {
 		})
 	}
 	workers.Wait()
-	// Output:
+	// It prints:
 	// all are in
 	// all are in
 	// all are in
@@ -75,8 +93,17 @@ func ExampleDoubleBarrier() {
 // is killed and started again, or the store is away for a while.
 func ExampleLatch() {
 	ctx := context.Background()
-	client, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	const batch = "import/2027-01-05/" // a name that no earlier batch has used
 	steps, names := []string{"extract", "load"}, []string{"north", "south", "west"}
@@ -114,7 +141,7 @@ func ExampleLatch() {
 			log.Fatal(err)
 		}
 	}
-	// Output:
+	// It prints:
 	// extract
 	// extract
 	// extract

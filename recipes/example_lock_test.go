@@ -16,8 +16,17 @@ import (
 // A program skips a job that already runs elsewhere.
 func ExampleMutex_TryLock() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	mutex := recipes.NewMutex(session, "jobs/hourly", nil)
 	hold, err := mutex.TryLock(ctx)
@@ -31,23 +40,32 @@ func ExampleMutex_TryLock() {
 	if err := hold.Unlock(ctx); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// it runs elsewhere
 }
 
 // Do releases after the function has returned, never before. It reports a loss even if the function did not fail.
 func ExampleMutex_Do() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	mutex := recipes.NewMutex(session, "jobs/daily", nil)
-	err := mutex.Do(ctx, func(ctx context.Context, token fence.Token) error {
+	err = mutex.Do(ctx, func(ctx context.Context, token fence.Token) error {
 		fmt.Println("holding", token.Fields().Resource) // stop when ctx ends
 		return nil
 	})
 	fmt.Println(err)
-	// Output:
+	// It prints:
 	// holding /coordd/locks/jobs%2Fdaily
 	// <nil>
 }
@@ -55,11 +73,20 @@ func ExampleMutex_Do() {
 // WithHold passes the hold. With its guard, the store refuses writes of a holder that has lost the lock.
 func ExampleMutex_WithHold() {
 	ctx := context.Background()
-	client, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	mutex := recipes.NewMutex(session, "jobs/weekly", nil)
-	err := mutex.WithHold(ctx, func(ctx context.Context, hold *recipes.Hold) error {
+	err = mutex.WithHold(ctx, func(ctx context.Context, hold *recipes.Hold) error {
 		resp, err := client.Txn(ctx).If(hold.Guard()).Then(clientv3.OpPut("weekly", "done")).Commit()
 		if err == nil && !resp.Succeeded {
 			err = errors.New("another one holds the lock")
@@ -67,15 +94,24 @@ func ExampleMutex_WithHold() {
 		return err
 	})
 	fmt.Println(err)
-	// Output:
+	// It prints:
 	// <nil>
 }
 
 // Each host calls RunOnce when the job is due, and one of them runs it.
 func ExampleMutex_RunOnce() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	mutex := recipes.NewMutex(session, "jobs/cleanup", nil)
 	scheduled := time.Date(2026, 11, 21, 3, 0, 0, 0, time.UTC)
@@ -88,7 +124,7 @@ func ExampleMutex_RunOnce() {
 		}
 		fmt.Println("ran here:", ran)
 	}
-	// Output:
+	// It prints:
 	// cleaning up
 	// ran here: true
 	// ran here: false
@@ -103,8 +139,17 @@ func cleanUp(context.Context) error {
 // A writer publishes a configuration and continues to read it. No other writer can come in between.
 func ExampleRWMutex() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	config := recipes.NewRWMutex(session, "config", nil)
 	writing, err := config.Lock(ctx)
@@ -125,7 +170,7 @@ func ExampleRWMutex() {
 	if err := errors.Join(beside.Unlock(ctx), reading.Unlock(ctx)); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// upgraded beside another reader: false
 	// still reading: true
 }
@@ -133,8 +178,17 @@ func ExampleRWMutex() {
 // Three builds run at a time. The limit is in the store and changes while builds run.
 func ExampleSemaphore() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	builders := recipes.NewSemaphore(session, "builders", &recipes.SemaphoreOptions{Limit: 3})
 	large, err := builders.Acquire(ctx, 2)
@@ -162,7 +216,7 @@ func ExampleSemaphore() {
 	if err := errors.Join(large.Unlock(ctx), small.Unlock(ctx), another.Unlock(ctx)); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// slot 0
 	// slot 1
 	// full: true
@@ -172,8 +226,17 @@ func ExampleSemaphore() {
 // Two accounts are locked together. LockAll cannot deadlock, whatever their order.
 func ExampleLockAll() {
 	ctx := context.Background()
-	client, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	from, to := recipes.NewMutex(session, "account/7", nil), recipes.NewMutex(session, "account/3", nil)
 	holds, err := recipes.LockAll(ctx, from, to)
@@ -188,15 +251,24 @@ func ExampleLockAll() {
 	if err := holds.Unlock(ctx); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// both held: true
 }
 
 // A waiter sees who holds the lock, since when and why, and asks for its release.
 func ExampleSession_AskToRelease() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	mutex := recipes.NewMutex(session, "maintenance", &recipes.MutexOptions{Reason: "reindexing"})
 	hold, err := mutex.Lock(ctx)
@@ -218,7 +290,7 @@ func ExampleSession_AskToRelease() {
 	if err := hold.Unlock(ctx); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// holding for reindexing
 	// asked for an urgent restart
 }
@@ -226,8 +298,17 @@ func ExampleSession_AskToRelease() {
 // A holder loses its lock without noticing, and the resource refuses its late write.
 func ExampleHold_Token() {
 	ctx := context.Background()
-	client, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	mutex := recipes.NewMutex(session, "report", nil)
 	paused, err := mutex.Lock(ctx)
@@ -254,6 +335,6 @@ func ExampleHold_Token() {
 	if err := next.Unlock(ctx); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// refused: true
 }

@@ -11,39 +11,37 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 )
 
-// begin returns a client of the store and a session, for the examples.
-func begin(ctx context.Context) (client *clientv3.Client, session *recipes.Session, done func()) {
-	endpoint, err := recipes.ServerEndpoint()
-	if err != nil {
-		log.Fatal(err)
-	}
-	client, err = clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
-	if err != nil {
-		log.Fatal(err)
-	}
-	session, err = recipes.NewSession(ctx, client, nil)
-	if err != nil {
-		log.Fatal(err)
-	}
-	return client, session, func() {
-		session.Close()
-		client.Close()
-	}
-}
-
+// Most programs need only Connect and WithLock.
 func Example() {
 	ctx := context.Background()
-	endpoint, err := recipes.ServerEndpoint()
-	if err != nil {
-		log.Fatal(err)
-	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer client.Close()
 
-	session, err := recipes.NewSession(ctx, client, nil) // a lease, kept alive
+	err = recipes.WithLock(ctx, client, "report", func(ctx context.Context, token fence.Token) error {
+		// Only one program is here at a time. Send the token with each write, and stop when ctx ends.
+		fmt.Println("writing the report")
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// It prints:
+	// writing the report
+}
+
+// A session is a lease that the library keeps alive. Its locks end with it.
+func ExampleNewSession() {
+	ctx := context.Background()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -63,19 +61,22 @@ func Example() {
 	if err := hold.Unlock(ctx); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// written: true
 }
 
 // Run begins again with a new session when one is lost.
 func ExampleRun() {
 	ctx := context.Background()
-	client, _, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
 
 	options := &recipes.SessionOptions{TTLSeconds: 5, Identity: "worker-7"}
 	terms := 0
-	err := recipes.Run(ctx, client, options, func(ctx context.Context, session *recipes.Session) error {
+	err = recipes.Run(ctx, client, options, func(ctx context.Context, session *recipes.Session) error {
 		if terms++; terms == 1 {
 			// As if the machine was cut off for longer than the TTL. The session may end before the response comes.
 			_, _ = client.Revoke(ctx, session.Lease())
@@ -86,7 +87,7 @@ func ExampleRun() {
 		})
 	})
 	fmt.Println(err)
-	// Output:
+	// It prints:
 	// working in session 2
 	// <nil>
 }

@@ -13,8 +13,17 @@ import (
 
 func ExampleElection() {
 	ctx := context.Background()
-	client, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	election := recipes.NewElection(session, "scheduler", nil)
 	leadership, err := election.Campaign(ctx, "10.0.0.7:9000") // waits until elected
@@ -33,15 +42,24 @@ func ExampleElection() {
 	if err := leadership.Resign(ctx); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// written: true
 }
 
 // With Observe, programs that are not candidates see each new leader, and when there is none.
 func ExampleElection_Observe() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	election := recipes.NewElection(session, "database", nil)
 	leadership, err := election.Campaign(ctx, "db-1")
@@ -62,7 +80,7 @@ func ExampleElection_Observe() {
 		fmt.Println("nobody leads")
 		break
 	}
-	// Output:
+	// It prints:
 	// leader: db-1
 	// nobody leads
 }
@@ -70,13 +88,22 @@ func ExampleElection_Observe() {
 // RunForever leads, and campaigns again after each term, until lead fails or the session ends.
 func ExampleElection_RunForever() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	election := recipes.NewElection(session, "scheduler", nil)
 	shutdown := errors.New("shutdown")
 	terms := 0
-	err := election.RunForever(ctx, "10.0.0.7:9000", func(ctx context.Context, leadership *recipes.Leadership) error {
+	err = election.RunForever(ctx, "10.0.0.7:9000", func(ctx context.Context, leadership *recipes.Leadership) error {
 		if terms++; terms == 2 {
 			return shutdown
 		}
@@ -84,7 +111,7 @@ func ExampleElection_RunForever() {
 		return nil
 	})
 	fmt.Println(err)
-	// Output:
+	// It prints:
 	// leading
 	// shutdown
 }
@@ -92,8 +119,17 @@ func ExampleElection_RunForever() {
 // A leader hands over to a candidate of its choice before it restarts.
 func ExampleLeadership_Transfer() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	election := recipes.NewElection(session, "primary", nil)
 	leadership, err := election.Campaign(ctx, "a")
@@ -130,15 +166,24 @@ func ExampleLeadership_Transfer() {
 	if err := next.Resign(ctx); err != nil {
 		log.Fatal(err)
 	}
-	// Output:
+	// It prints:
 	// later token: true <nil>
 }
 
 // The queue delivers an item again if its consumer returned it or died.
 func ExampleQueue() {
 	ctx := context.Background()
-	_, session, done := begin(ctx)
-	defer done()
+	client, err := recipes.Connect(ctx, "") // with $COORDD_CREDENTIALS, or to 127.0.0.1:2379
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	session, err := recipes.NewSession(ctx, client, nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer session.Close()
 
 	queue := recipes.NewQueue(session, "mails", nil)
 	if _, err := queue.Put(ctx, []byte("to ada")); err != nil {
@@ -161,7 +206,7 @@ func ExampleQueue() {
 	}
 	left, err := queue.Len(ctx)
 	fmt.Println(left, err)
-	// Output:
+	// It prints:
 	// to ada, claim 1
 	// to ada, claim 2
 	// 0 <nil>

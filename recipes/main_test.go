@@ -26,11 +26,9 @@ func TestMain(m *testing.M) {
 	testenv.SetParallel(2 * runtime.GOMAXPROCS(0))
 	flag.Parse()
 	recipes.AddStore("coordd", runCoordd)
-	recipes.SetPlainStore(runCoordd)
 	recipes.SetCoordd(runCoordd)
 	if *onEtcd {
 		recipes.AddStore("coordd", runEtcd)
-		recipes.SetPlainStore(runPlainEtcd)
 	} else {
 		recipes.AddStore("etcd", runEtcd)
 	}
@@ -58,20 +56,14 @@ func runCoordd() (endpoint string, stop func(), err error) {
 	}, nil
 }
 
-func runEtcd() (endpoint string, stop func(), err error) { return runCluster(cluster.Spec{}) }
-func runPlainEtcd() (endpoint string, stop func(), err error) {
-	return runCluster(cluster.Spec{Plain: true})
-}
-
-func runCluster(spec cluster.Spec) (endpoint string, stop func(), err error) {
+func runEtcd() (endpoint string, stop func(), err error) {
 	dir, err := os.MkdirTemp("", "recipes-test-")
 	if err != nil {
 		return "", nil, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	spec.Program, spec.Size, spec.Dir = "../"+testenv.Etcd, 1, dir
-	c, err := cluster.Start(ctx, spec)
+	c, err := cluster.Start(ctx, cluster.Spec{Program: "../" + testenv.Etcd, Size: 1, Dir: dir})
 	if err != nil {
 		return "", nil, errors.Join(err, os.RemoveAll(dir))
 	}

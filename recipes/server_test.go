@@ -18,9 +18,6 @@ import (
 // own prefix.
 var stores = map[string]*store{}
 
-// plain is the store of the examples.
-var plain = new(store)
-
 // realCoordd is for tests of what only coordd has, also with -on-etcd.
 var realCoordd = new(store)
 

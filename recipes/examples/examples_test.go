@@ -6,6 +6,8 @@ package examples
 
 import (
 	"context"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/fence"
@@ -34,6 +37,7 @@ func TestPrograms(t *testing.T) {
 	}{
 		{"lock", "report", testLock},
 		{"election", "scheduler", testElection},
+		{"forward", "web", testForward},
 		{"semaphore", "downloads", testSemaphore},
 		{"runonce", "cleanup", testRunOnce},
 	} {
@@ -75,9 +79,18 @@ func startStore(t *testing.T) store {
 // newCredentials returns the folder of a new user, who may take only the locks with a prefix.
 func (s store) newCredentials(t *testing.T, lockPrefix string) string {
 	t.Helper()
+	return s.newUser(t, strings.TrimSuffix(lockPrefix, "/"), "--lock-prefix", lockPrefix)
+}
+
+// newUser returns the folder of a new user with the rights of some flags.
+func (s store) newUser(t *testing.T, name string, rights ...string) string {
+	t.Helper()
 	folder := filepath.Join(t.TempDir(), "credentials")
-	start(t, testenv.Program(t, "coordctl"), "--endpoints", s.endpoint, "--secret-file", s.secretFile, "--command-timeout=1m", "--dial-timeout=1m",
-		"credentials", "new", strings.TrimSuffix(lockPrefix, "/"), "--lock-prefix", lockPrefix, "--dir", folder).wait(t)
+	args := []string{
+		"--endpoints", s.endpoint, "--secret-file", s.secretFile, "--command-timeout=1m", "--dial-timeout=1m",
+		"credentials", "new", name, "--dir", folder,
+	}
+	start(t, testenv.Program(t, "coordctl"), append(args, rights...)...).wait(t)
 	return folder
 }
 
@@ -132,6 +145,43 @@ func testElection(t *testing.T, program, folder string) {
 	if n := contenders(t, election.Places); n != 0 {
 		t.Errorf("the stopped programs left %d candidates", n)
 	}
+}
+
+func testForward(t *testing.T, program, folder string) {
+	serve := func(address string) (process, string) {
+		p := start(t, program, "-credentials", folder, "-listen", address)
+		await(t, "the program listens", func() bool { return p.logged(t, "listening at ") })
+		_, address, _ = strings.Cut(read(t, p.log), "listening at ")
+		return p, strings.Fields(address)[0]
+	}
+	get := func(address string) string {
+		response := must.Get(http.Get("http://" + address))
+		defer response.Body.Close()
+		return response.Status + ": " + string(must.Get(io.ReadAll(response.Body)))
+	}
+
+	first, firstAddress := serve("127.0.0.1:0")
+	await(t, "the first leads", func() bool { return first.logged(t, "leading") })
+	second, secondAddress := serve("127.0.0.1:0")
+	if got := get(secondAddress); got != "200 OK: "+firstAddress+" has done the work\n" {
+		t.Errorf("the follower answers %q", got)
+	}
+	await(t, "both campaign", func() bool { return contenders(t, recipes.NewElection(newSession(t, folder), "web", nil).Places) == 2 })
+
+	// The store names the first address until the TTL has passed, but the process there no longer leads.
+	testenv.Must(t, first.cmd.Process.Kill())
+	_ = first.cmd.Wait()
+	restarted, _ := serve(firstAddress)
+	await(t, "the second leads", func() bool {
+		got := get(firstAddress) + get(secondAddress)
+		if strings.Contains(got, firstAddress+" has done") || strings.Count(got, "200 OK")+strings.Count(got, "503 ") != 2 {
+			t.Fatalf("after the restart, the two answer %q", got)
+		}
+		time.Sleep(200 * time.Millisecond)
+		return strings.Count(got, secondAddress+" has done") == 2
+	})
+	restarted.stop(t)
+	second.stop(t)
 }
 
 func testSemaphore(t *testing.T, program, folder string) {

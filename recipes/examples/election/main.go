@@ -47,9 +47,9 @@ func run(folder, endpoints, address string) error {
 		if ctx.Err() != nil {
 			return nil // stopped by a signal
 		}
-		if !errors.Is(err, recipes.ErrLost) {
+		if err != nil && !errors.Is(err, recipes.ErrLost) {
 			return err
 		}
-		log.Print("campaigning again: ", err)
+		log.Print("the term has ended; campaigning again")
 	}
 }
