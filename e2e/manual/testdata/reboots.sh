@@ -94,6 +94,31 @@ rm $fleet/web-1/run/reboot-required $fleet/web-1/etc/locksmithd.yaml.d/50-own.ya
 on web-1 sh -c 'echo >/run/reboot' # ends its back-off
 shows '3 idle'
 
+# The drain of a web server. Its wait lasts until the load balancer has seen the error.
+text hooks 'location = /in-service' >location.conf
+cat >nginx.conf <<NGINX
+daemon off; pid /run/nginx.pid; error_log stderr; events {}
+http {
+	access_log off;
+	server { listen 127.0.0.1:8080; return 200 ok; }
+	server { listen 127.0.0.1:8081; include $PWD/location.conf; }
+}
+NGINX
+mkdir -p /var/lib/nginx
+start_job 'exec_on web-1 nginx -e stderr -c "$PWD/nginx.conf" 2>nginx.log'
+in_service() { curl -s -o /dev/null -w '%{http_code}' http://127.0.0.1:8081/in-service | has "$1"; }
+await 'in_service 200'
+program web-1 sleep 'until [ -e /run/seen ]; do /bin/sleep 0.1; done'
+text hooks '# Leave the load balancer' | sed 's|sleep|/usr/local/bin/sleep|' | settings web-1 50-own
+reload web-1
+touch $fleet/web-1/run/reboot-required
+await 'in_service 503'
+touch $fleet/web-1/run/seen
+await 'in_service 200'
+end_job
+rm $fleet/web-1/bin/sleep $fleet/web-1/etc/locksmithd.yaml.d/50-own.yaml
+shows '3 idle'
+
 locksmithctl policy --max 2
 example reboot-limits 'locksmithctl policy --soak'
 need_reboot web-1
