@@ -22,24 +22,24 @@ func (s *session) adviseOnAccess(err error) string {
 	case folder != "" && storeerr.Is(err, rpctypes.ErrAuthFailed):
 		return "The user was deleted, or has another password than that in " + folder + ". Run 'coordctl credentials new' or 'renew' on a member."
 	case storeerr.Is(err, rpctypes.ErrAuthFailed):
-		return "Check -etcd-username and -etcd-password."
+		return "Check --etcd-username and --etcd-password."
 	case folder != "" && storeerr.Is(err, rpctypes.ErrUserEmpty):
 		return "User authentication is disabled, so only the holder of the secret is served. Run 'coordctl auth enable' on a member."
 	case isOfServices(s.cmd) && storeerr.Is(err, rpctypes.ErrUserEmpty):
-		return "Give -etcd-username and -etcd-password, or -credentials. For a unit, set LOCKSMITHCTL_ETCD_USERNAME and " +
+		return "Give --etcd-username and --etcd-password, or --credentials. For a unit, set LOCKSMITHCTL_ETCD_USERNAME and " +
 			"LOCKSMITHCTL_ETCD_PASSWORD in /etc/locksmith/services/UNIT.env."
 	case isOfServices(s.cmd):
 		return s.adviseOnServiceAccess()
 	case folder != "" && storeerr.KindOf(err) == storeerr.Denied:
-		return fmt.Sprintf("The credentials in %s lack the role %s. As root on a member, give -secret-file %s instead.\n"+
-			"Elsewhere, give other -credentials, or have the role granted: %s", folder, s.neededRole(), secret.DefaultFile, s.grantLine())
+		return fmt.Sprintf("The credentials in %s lack the role %s. As root on a member, give --secret-file %s instead.\n"+
+			"Elsewhere, give other --credentials, or have the role granted: %s", folder, s.neededRole(), secret.DefaultFile, s.grantLine())
 	}
 	keys := s.prefix() + "/"
 	if isOfRollouts(s.cmd) {
 		keys += " and " + slots.RolloutPrefix(s.prefix())
 	}
-	return "Give -etcd-username and -etcd-password of a user with read and write permission for keys that start with " + keys + ",\n" +
-		"or -credentials with the role " + s.neededRole() + "."
+	return "Give --etcd-username and --etcd-password of a user with read and write permission for keys that start with " + keys + ",\n" +
+		"or --credentials with the role " + s.neededRole() + "."
 }
 
 // neededRole returns the least powerful built-in role that permits the command line.

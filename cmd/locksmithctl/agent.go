@@ -62,7 +62,7 @@ func (s *session) follow(environ []string) (err error) {
 		s.client.Timeout = s.machine.Timeout
 	}
 	if flags.Changed("credentials") && s.client.Credentials == "" {
-		s.warn("-credentials is empty, so the default applies; on a member, that is the secret")
+		s.warn("--credentials is empty, so the default applies; on a member, that is the secret")
 	}
 	if isOfServices(s.cmd) {
 		if err := s.followServiceFiles(environ); err != nil {
@@ -117,7 +117,7 @@ func (s *session) checkSettings(doing string) error {
 	needsGroup := s.cmd.Name() == "restart" && !s.cmd.Flags().Changed("release") || s.cmd.GroupID == "change" && s.usualGroup != "" ||
 		isOfRollouts(s.cmd) && s.cmd.Name() == "start"
 	if needsGroup && !s.cmd.Flags().Changed("group") {
-		return &failure{text: "Error " + doing + ": " + why, hint: "Run 'locksmithd config' as root to check them, or give -group and -endpoint."}
+		return &failure{text: "Error " + doing + ": " + why, hint: "Run 'locksmithd config' as root to check them, or give --group and --endpoint."}
 	}
 	s.warn("%s", why)
 	return nil

@@ -22,7 +22,7 @@ been healthy again. Other machines may then go down beside it.
 forget refuses a healthy machine whose agent is alive, and one that holds a slot: unlock that first.
 'policy --forget-after' forgets missing machines by itself.`,
 		Example: `  locksmithctl forget web-3
-  locksmithctl -group web forget web-3 --reason 'it is scrapped'`,
+  locksmithctl --group web forget web-3 --reason 'it is scrapped'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: s.completeMachines(func(m app.Candidate) bool { return m.IsAbsent }),
 	}, "forgetting", func(ctx context.Context, args []string) error {

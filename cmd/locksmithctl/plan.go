@@ -27,7 +27,7 @@ func newPlanCommand(s *session) *cobra.Command {
   unknown  its agent cannot tell whether it needs a reboot
   idle     needs no reboot ("settled" in JSON); listed with --all`,
 		Example: `  locksmithctl plan
-  locksmithctl -group web plan --all -o json`,
+  locksmithctl --group web plan --all -o json`,
 		Args: cobra.NoArgs,
 	}, "making the plan", func(ctx context.Context, _ []string) error {
 		return s.print(s.fleet().Plan(ctx, all))

@@ -118,7 +118,7 @@ func newSetMaxCommand(s *session) *cobra.Command {
 		Long: fmt.Sprintf(`set-max sets how many machines may hold a slot at the same time, 0 to %d. 0 stops all
 reboots, as a pause does. Above 0, machines that already hold a slot keep it.`, slots.MaxSlots),
 		Example: `  locksmithctl set-max 2
-  locksmithctl -group web set-max 0`,
+  locksmithctl --group web set-max 0`,
 		Args: cobra.MaximumNArgs(1),
 	}, "setting maximum value", func(ctx context.Context, args []string) error {
 		if len(args) == 0 {

@@ -29,7 +29,7 @@ unit one after another. A unit that is stopped is started. An alias stands for t
 Like lock-restart@UNIT, it takes --check and its other own flags from /etc/locksmith/restart.env and
 restart-UNIT.env, unless a flag or variable says otherwise.
 
-The machines share the slots of a group such as unit-nginx.service, or of -group. A group has one slot unless
+The machines share the slots of a group such as unit-nginx.service, or of --group. A group has one slot unless
 set-max changes it. Instances of a template take turns too: the limit of unit-ceph-mon@.service is for
 all ceph-mon@HOST together.
 
@@ -44,7 +44,7 @@ If the restart fails, the unit does not stay active, or a check does not pass wi
 machine keeps its slot and all others wait. Repair the unit and start it: the machine's agent releases
 the slot when the checks pass, unless plan says otherwise. Without an agent, or with a --check that is
 not in the unit's file, run restart on this machine again. To go on without the machine:
-  locksmithctl -group unit-nginx.service unlock
+  locksmithctl --group unit-nginx.service unlock
 After three failures in a row, the circuit breaker pauses that group. Give it to resume, too.
 
 INT, TERM and a terminal that hangs up interrupt a restart. It releases its slot if it was still waiting.
@@ -58,7 +58,7 @@ Exit codes:
   2    wrong command line
   124  no slot within --wait, or interrupted while waiting: nothing was restarted`,
 		Example: `  locksmithctl restart nginx
-  locksmithctl -group web restart nginx --stable-for 1m --check 'curl -fsS http://127.0.0.1/healthz'
+  locksmithctl --group web restart nginx --stable-for 1m --check 'curl -fsS http://127.0.0.1/healthz'
   systemctl restart lock-restart@nginx`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

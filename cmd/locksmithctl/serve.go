@@ -51,12 +51,12 @@ func newServeCommand(s *session) *cobra.Command {
 		Long: `serve gives reboot slots to Zincati, fleetlockctl and other FleetLock v1 clients. coordd does the same
 with --fleet-lock, so this program is for etcd. Several servers can run for the same store.
 
-The base URL is http://127.0.0.1:3333/ unless -listen changes it. /healthz and /metrics are there too.
+The base URL is http://127.0.0.1:3333/ unless --listen changes it. /healthz and /metrics are there too.
 
 Only machines of -groups get slots; set-max sets their number for each group.
 
 Certificate, key and tokens can be replaced without a restart.`,
-		Example: `  locksmithctl -endpoint https://10.0.0.1:2379,https://10.0.0.2:2379 serve -listen 0.0.0.0:3333
+		Example: `  locksmithctl --endpoint https://10.0.0.1:2379,https://10.0.0.2:2379 serve --listen 0.0.0.0:3333
   locksmithctl serve -groups workers,controllers -token-file /etc/locksmith/tokens \
     -tls-cert-file server.pem -tls-key-file server-key.pem`,
 		Args: cobra.NoArgs,
@@ -79,7 +79,7 @@ Certificate, key and tokens can be replaced without a restart.`,
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringVar(&d.listen, "listen", "127.0.0.1:3333", "address and port to listen on")
-	f.StringSliceVar(&d.groups, "groups", nil, "groups that get slots, * for any (default that of -group)")
+	f.StringSliceVar(&d.groups, "groups", nil, "groups that get slots, * for any (default that of --group)")
 	f.StringVar(&d.tokenFile, "token-file", "", "file of tokens, one per line; clients must send one of them")
 	f.StringVar(&d.certFile, "tls-cert-file", "", "PEM file of the server certificate; enables https")
 	f.StringVar(&d.keyFile, "tls-key-file", "", "PEM file of its key")
@@ -113,7 +113,7 @@ func (d *service) serve(ctx context.Context, log *slog.Logger) error {
 	}
 	l, err := net.Listen("tcp", d.listen)
 	if err != nil {
-		return fmt.Errorf("-listen %s: %w", d.listen, err)
+		return fmt.Errorf("--listen %s: %w", d.listen, err)
 	}
 	server := &http.Server{
 		Handler:        d.withMonitoring(handler),

@@ -127,7 +127,7 @@ Without HOST, it removes all candidates, which ends the alert for a service with
 func (s *session) adviseOnServiceAccess() string {
 	name := s.serviceName
 	if name == "" {
-		return "Name a service that this machine has credentials for, or give -credentials with the role lock-viewer."
+		return "Name a service that this machine has credentials for, or give --credentials with the role lock-viewer."
 	}
 	return fmt.Sprintf("On a member, run 'coordctl credentials new USER --lock-prefix %s/', and copy the folder to /etc/locksmith/services/UNIT. "+
 		"Or run there: coordctl credentials grant %s --lock-prefix %[1]s/", name, s.userName())

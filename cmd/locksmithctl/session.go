@@ -205,17 +205,17 @@ func (s *session) explain(doing string, err error) error {
 			text, hint = line.Printable("the machine is "+refused.Why), "To end the hold, run: locksmithctl --group '"+s.groupName()+"' unhold HOST"
 		}
 		if refused.Kind == slots.RefusedPaused {
-			hint = "To end the pause of a group, run: locksmithctl resume -group '" + s.groupName() + "'\nTo end that of the cluster, run: locksmithctl resume --cluster"
+			hint = "To end the pause of a group, run: locksmithctl resume --group '" + s.groupName() + "'\nTo end that of the cluster, run: locksmithctl resume --cluster"
 		}
 	case errors.Is(err, slots.ErrNotHeld):
 		text = "holder does not exist"
 	case isDamaged && damaged.ID != "":
 		hint = "No machine gets a slot until this record is removed. Check the machine first, then run:\n" +
-			fmt.Sprintf("  locksmithctl -group '%s' unlock --force --reason WHY '%s'", damaged.Group, damaged.ID)
+			fmt.Sprintf("  locksmithctl --group '%s' unlock --force --reason WHY '%s'", damaged.Group, damaged.ID)
 	case isDamaged:
 		hint = fmt.Sprintf("If no newer version wrote it, delete it and set the policy again:\n  coordctl del '%s'", damaged.Key)
 	case errors.Is(err, fs.ErrPermission) && s.client.Credentials+s.client.SecretFile != "":
-		hint = "Run this as root, or give your own -credentials."
+		hint = "Run this as root, or give your own --credentials."
 	case storeerr.IsAccess(err):
 		hint = s.adviseOnAccess(err)
 		if s.neededRole() == reserved.RoleOperator { // The error names the roles for one request, which may be a mere read.
@@ -224,20 +224,20 @@ func (s *session) explain(doing string, err error) error {
 	case storeerr.Is(err, rpctypes.ErrNoSpace):
 		hint = app.FullStoreAdvice
 	case isDown:
-		hint = "Start the store, or correct -endpoint."
+		hint = "Start the store, or correct --endpoint."
 	case errors.Is(err, context.DeadlineExceeded):
 		if cause := s.missingSecret(); cause != "" {
 			text, hint = cause, "To move an open cluster, "+diagnose.FirstStepOfMove+".\nUntil then, name endpoints that begin with http://, and neither a secret nor credentials."
 			break
 		}
 		text = fmt.Sprintf("no answer from %s within %v: %v", strings.Join(s.client.Endpoints, ", "), human.Duration(s.client.Timeout), err)
-		hint = "Check that a majority of the store's members is running, or allow more time with -timeout."
+		hint = "Check that a majority of the store's members is running, or allow more time with --timeout."
 		if s.client.Credentials != "" { // etcd's client logs in again and again
 			hint += " Credentials also need users to be on: run 'coordctl auth status' on a member."
 		}
 		if secure, err := s.client.TLS(); err == nil {
 			if answering, problems := diagnose.ProbeAll(context.Background(), s.client.Endpoints, secure); len(answering) == 0 {
-				hint = problems + ". Check -endpoint."
+				hint = problems + ". Check --endpoint."
 			}
 		}
 	default:

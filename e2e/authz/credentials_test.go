@@ -176,7 +176,7 @@ func (s site) testAgent(t *testing.T) {
 	s.Coordctl(t, "credentials", "renew", "a2")
 	m.AwaitLog("reloaded the settings")
 	wantRefused := func(verb string) {
-		if out, _ := s.onMachine(t, m, "rollout", verb); !harness.ContainsAll(out, []string{"permission denied", "-secret-file", "grant a2 --role operator"}) {
+		if out, _ := s.onMachine(t, m, "rollout", verb); !harness.ContainsAll(out, []string{"permission denied", "--secret-file", "grant a2 --role operator"}) {
 			t.Errorf("rollout %s by the machine: %s", verb, out)
 		}
 	}

@@ -105,7 +105,7 @@ func TestAllWaysMeet(t *testing.T) {
 	for _, m := range others {
 		r.awaitAgent(m, "queued", "")
 		execute(t, m, "systemctl", "start", "--no-block", restartNginx)
-		m.WaitJournal(harness.WithTimeout(t, rolloutTime), restartNginx, "waits: ")
+		m.WaitJournal(harness.WithTimeout(t, rolloutTime), restartNginx, "Still waiting: ")
 	}
 
 	// The operator pauses the rollout, and repairs the machine with its own slot. The restarts go on, the reboots do not.

@@ -92,7 +92,7 @@ func (r *restarts) awaitDone(n int) {
 // awaitWaiting waits until a machine reports that it waits, and why.
 func (r *restarts) awaitWaiting(m *machines.Machine, why string) {
 	r.Helper()
-	line := m.WaitJournal(harness.WithTimeout(r.T, rolloutTime), lockRestart, "waits: "+why)
+	line := m.WaitJournal(harness.WithTimeout(r.T, rolloutTime), lockRestart, "Still waiting: "+why)
 	status, err := m.Exec(harness.WithTimeout(r.T, rolloutTime), "systemctl", "status", lockRestart)
 	if want := fmt.Sprintf("Status: %q", line); !strings.Contains(status, want) {
 		r.Errorf("%s waits, but its status does not contain %s (%v):\n%s", m.Name, want, err, status)
@@ -165,13 +165,13 @@ func (r *restarts) testBadRelease() (stopped *machines.Machine) {
 	if end.err == nil {
 		r.Fatalf("the restart on %s succeeded with a bad release", stopped.Name)
 	}
-	stopped.WaitJournal(harness.WithTimeout(r.T, rolloutTime), lockRestart, "keeps its slot of unit-x.service")
+	stopped.WaitJournal(harness.WithTimeout(r.T, rolloutTime), lockRestart, "keeps the restart lock")
 	if code := show(r.T, stopped, lockRestart, "ExecMainStatus"); code != "1" {
 		r.Errorf("the failed restart ended with exit code %s, want 1", code)
 	}
 	for _, m := range r.Machines {
 		if m != stopped {
-			r.awaitWaiting(m, stopped.Name+" holds the slot: restart of x.service: failed; the unit is failed, exit-code, status 3")
+			r.awaitWaiting(m, stopped.Name+" holds the lock (restart of x.service: failed; the unit is failed, exit-code, status 3")
 			execute(r.T, m, "systemctl", "is-active", "x.service") // the old process still runs
 		}
 	}
@@ -194,7 +194,7 @@ func (r *restarts) testEndsOfWaiting() {
 	m1, m2, m3 := r.Machines[0], r.Machines[1], r.Machines[2]
 	m2.WriteFile("/etc/locksmith/restart-x.env", "LOCKSMITHCTL_WAIT=6s\n")
 	r.locksmithctl("-group", "unit-x.service", "lock", "operator")
-	const why = "operator holds the slot: taken by "
+	const why = "operator holds the lock (taken by "
 	r.begin(m1, m3)
 	r.awaitWaiting(m1, why)
 	r.awaitWaiting(m3, why)
@@ -272,7 +272,7 @@ func TestRestartRepairedByHand(t *testing.T) {
 	m.WriteFile("/etc/locksmith/restart-x.env", "LOCKSMITHCTL_CHECK=touch /run/x-was-checked\n")
 	m.WriteFile(badRelease, "")
 	r.begin(m)
-	m.WaitJournal(harness.WithTimeout(t, rolloutTime), lockRestart, "keeps its slot of unit-x.service")
+	m.WaitJournal(harness.WithTimeout(t, rolloutTime), lockRestart, "keeps the restart lock")
 	<-r.ends
 	execute(t, m, "rm", badRelease)
 	execute(t, m, "systemctl", "reset-failed", lockRestart)

@@ -30,8 +30,8 @@ func TestSecondDayOfRestarts(t *testing.T) {
 	s.shell.sh(s.a, "systemctl daemon-reload")
 
 	s.whileWaiting()
-	s.supersede("restarting", "touch /run/x-hangs", "restarts x.service")
-	s.supersede("watched", "echo LOCKSMITHCTL_STABLE_FOR=5m > /etc/locksmith/restart-x.env", "watches x.service")
+	s.supersede("restarting", "touch /run/x-hangs", "Restarting x.service")
+	s.supersede("watched", "echo LOCKSMITHCTL_STABLE_FOR=5m > /etc/locksmith/restart-x.env", "Checking that x.service")
 	s.supersede("unhealthy", "echo LOCKSMITHCTL_CHECK=ls /healthz > /etc/locksmith/restart-x.env", "the check fails: .*healthz")
 
 	journal := s.shell.sh(s.a, "journalctl --sync; journalctl --unit "+lockRestart)
@@ -68,7 +68,7 @@ func (s secondRestarts) whileWaiting() {
 	s.locksmithctl("-group", "unit-x.service", "lock", "operator")
 	s.shell.sh(s.a, "echo first > /etc/x.conf")
 	s.begin(s.a)
-	s.awaitStatus(s.a, "waits: operator holds")
+	s.awaitStatus(s.a, "Still waiting: operator holds")
 
 	s.restartAgain("waiting")
 	s.locksmithctl("-group", "unit-x.service", "unlock", "operator")
@@ -83,7 +83,7 @@ func (s secondRestarts) supersede(name, script, status string) {
 	s.awaitStatus(s.a, status)
 	s.shell.await(s.a, "grep -x first /run/x.conf")
 	s.begin(s.b)
-	s.awaitStatus(s.b, "waits: m1 holds the slot")
+	s.awaitStatus(s.b, "Still waiting: m1 holds the lock")
 	if name == "unhealthy" {
 		s.checkWhatOthersSee(status)
 	}
@@ -103,7 +103,7 @@ func (s secondRestarts) supersede(name, script, status string) {
 func (s secondRestarts) checkWhatOthersSee(failure string) {
 	s.shell.await(s.b, "locksmithctl plan | grep '"+failure+"'")
 	s.awaitStatus(s.b, failure)
-	s.shell.expect(s.shell.sh(s.a, "locksmithctl restart x --wait 10s 2>&1 || true"), "waits: another restart of this group")
+	s.shell.expect(s.shell.sh(s.a, "locksmithctl restart x --wait 10s 2>&1 || true"), "Still waiting: another restart of this group")
 	s.shell.expect(s.coordctl("status", "machines"), "2 machines in 1 group", "1 down", "1 waiting")
 }
 

@@ -61,7 +61,7 @@ func (m *Machine) CompleteLogin(c *slots.ClientConfig, hasEndpoints bool) (withh
 	return withheld, err
 }
 
-// useOwnAccess finds the endpoints for -credentials or -secret-file.
+// useOwnAccess finds the endpoints for --credentials or --secret-file.
 func (m *Machine) useOwnAccess(c *slots.ClientConfig, hasEndpoints bool) error {
 	store := &m.agent.Store
 	switch {

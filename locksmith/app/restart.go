@@ -3,7 +3,6 @@ package app
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/action"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
@@ -95,14 +95,15 @@ func explainKept(c *restart.Config, err error) error {
 	if !errors.Is(err, restart.ErrKept) {
 		return err
 	}
-	hint := fmt.Sprintf("Repair the unit and restart it here again, or release the slot: locksmithctl -group %s unlock %s", c.Group.Name(), c.ID)
+	hint := "Repair the unit, and repeat the restart here. To let the other machines go on instead, run: " +
+		shell.Unlock(c.Group.Name(), c.Name())
 	if c.Former != nil {
 		var flags []string
 		if c.FormerPrefix != "" {
-			flags = append(flags, "-prefix "+c.FormerPrefix)
+			flags = append(flags, "--prefix "+c.FormerPrefix)
 		}
 		if c.Former.Name() != c.Group.Name() {
-			flags = append(flags, "-group "+c.Former.Name())
+			flags = append(flags, "--group "+c.Former.Name())
 		}
 		hint += "\nThen run that again with " + strings.Join(flags, " ") + "."
 	}

@@ -49,7 +49,7 @@ func (c *Client) unlockCommand() string {
 	if c.Group.Name() == slots.DefaultGroup {
 		return "locksmithctl unlock"
 	}
-	return fmt.Sprintf("locksmithctl -group '%s' unlock", c.Group.Name())
+	return fmt.Sprintf("locksmithctl --group '%s' unlock", c.Group.Name())
 }
 
 // Forget removes a missing machine from the list of the group, or makes others stop waiting for an unhealthy one.

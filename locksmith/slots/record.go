@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/setting"
 )
@@ -114,7 +115,7 @@ func (r *Record) Runs(server string) bool {
 
 // HowToRelease tells an operator which command releases a slot that nobody uses.
 func (r *Record) HowToRelease() string {
-	return fmt.Sprintf("if the slot is not in use, run: locksmithctl --group '%s' unlock '%s'", r.Group, r.ID)
+	return "if the slot is not in use, run: " + shell.Unlock(r.Group, r.Name())
 }
 
 // Check returns what is wrong with a record before it is stored: an [ErrName], or nil.

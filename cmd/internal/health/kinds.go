@@ -128,7 +128,7 @@ func memberKinds() []Kind {
 			[]string{"CoorddClusterDown"},
 		}, {
 			WaitsForCluster, Members, Critical, "No endpoint serves, and a machine there waits for its cluster or for a decision.",
-			"A new cluster needs a few seconds. If this lasts, start the machines that it waits for, or do what it says.",
+			"A new cluster needs half a minute after its last machine has started. If this lasts, start the machines that it waits for, or do what it says.",
 			[]string{"CoorddClusterDown"},
 		}, {
 			NoQuorum, Members, Critical, "Fewer than a majority of the voters work, so nothing can be written and no lock is granted.",

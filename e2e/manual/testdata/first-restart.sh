@@ -10,22 +10,22 @@ mv b $fleet/b/etc/credentials
 export LOCKSMITHCTL_STABLE_FOR=100ms
 
 # The simulated logind gives no inhibitor locks.
-locksmithctl() { on "$here" locksmithctl "$@" 2>&1 | sed -u '/^cannot block shutdowns/d'; }
+locksmithctl() { on "$here" locksmithctl "$@" 2>&1 | sed -u '/^Cannot block shutdowns/d'; }
 
 # The first restart lasts until the second one waits.
 (
 	here=a
-	export LOCKSMITHCTL_CHECK="[/bin/sh, -c, 'until grep -rq waits: $OUTPUTS; do sleep 0.1; done']"
+	export LOCKSMITHCTL_CHECK="[/bin/sh, -c, 'until grep -rq Still.waiting: $OUTPUTS; do sleep 0.1; done']"
 example first-restart 'locksmithctl restart nginx
-takes its turn in group unit-nginx.service
-restarts'
+Waiting for the restart lock
+Restarting'
 ) &
 first=$!
 here=b
 await 'locksmithctl --group unit-nginx.service history | grep rebooting'
 example first-restart 'locksmithctl restart nginx
-takes its turn in group unit-nginx.service
-waits'
+Waiting for the restart lock
+Still'
 wait $first
 
 here=a

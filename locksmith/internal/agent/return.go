@@ -3,12 +3,12 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -200,7 +200,7 @@ func (a *Agent) whyFellBack() reason.Reason {
 		if a.slot() != nil {
 			group = a.slot().Record.Group
 		}
-		why += fmt.Sprintf("; boot the new one, or accept the old one with: locksmithctl --group '%s' unlock '%s'", group, a.Self.ID)
+		why += "; boot the new one, or accept the old one with: " + shell.Unlock(group, a.Self.Name())
 	}
 	return reason.New(reason.OldRelease, why)
 }

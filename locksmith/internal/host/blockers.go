@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
@@ -85,7 +86,7 @@ func answerOf(code reason.Code, found []string, err error) (reasons reason.List)
 // before systemd 257 it lets root ignore at least root's own locks. A package manager that
 // runs counts as such a lock, although dpkg takes none.
 func Inhibitors(ctx context.Context, timeout time.Duration) reason.List {
-	ctx, cancel := withTimeout(ctx, timeout)
+	ctx, cancel := deadline.After(ctx, timeout)
 	defer cancel()
 	held, err := bus.Logind{}.Inhibitors(ctx)
 	var why []string

@@ -121,7 +121,7 @@ func TestCommands(t *testing.T) {
 		"fails":                       {shell("echo no disk >&2; exit 2"), []string{"command: no answer, so it blocks: /bin/sh: exit code 2: no disk"}},
 		"is missing":                  {[]string{"/nowhere/check"}, []string{"command: no answer, so it blocks: command: start: fork/exec /nowhere/check: no such file or directory"}},
 		"crashes":                     {shell("kill -SEGV $$"), []string{"command: no answer, so it blocks: command: /bin/sh: signal: segmentation fault (core dumped)"}},
-		"hangs":                       {shell(hang), []string{"command: no answer, so it blocks: command: /bin/sh did not finish in time: context deadline exceeded after 100ms"}},
+		"hangs":                       {shell(hang), []string{"command: no answer, so it blocks: command: /bin/sh did not finish: timed out after 100ms"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := config.Blockers{Commands: [][]string{c.argv}}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 )
 
@@ -34,7 +35,7 @@ func (h *Host) Hooks(ctx context.Context, side string, variables map[string]stri
 		}
 		log := h.Log.With("hook", side, "program", argv[0])
 		start := time.Now()
-		bounded, cancel := withTimeout(ctx, c.Timeout)
+		bounded, cancel := deadline.After(ctx, c.Timeout)
 		err := h.runHook(bounded, argv, command.Options{Env: env, Line: func(line string) { log.Info(line) }})
 		cancel()
 		if err != nil {

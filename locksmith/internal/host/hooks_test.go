@@ -107,7 +107,7 @@ func TestStopsBetweenPrograms(t *testing.T) {
 func TestHangIsKilled(t *testing.T) {
 	r, _, _ := runner(t, config.Hooks{After: [][]string{shell(`trap "" TERM; while :; do sleep 60; done`)}, Timeout: 50 * time.Millisecond})
 	err := r.Hooks(t.Context(), "after", nil, nil)
-	if err == nil || err.Error() != "hooks: after: command: /bin/sh did not finish in time: context deadline exceeded after 50ms" {
+	if err == nil || err.Error() != "hooks: after: command: /bin/sh did not finish: timed out after 50ms" {
 		t.Errorf("After returned %v, want a timeout", err)
 	}
 }

@@ -2,12 +2,11 @@ package host
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/locksmith/internal/deadline"
 )
 
 // probe is one blocker or health check, with its answer.
@@ -31,16 +30,11 @@ func (all probes) run(ctx context.Context, atOnce int, timeout time.Duration) {
 	asking.SetLimit(atOnce)
 	for i := range all {
 		asking.Go(func() error {
-			ctx, cancel := withTimeout(ctx, timeout)
+			ctx, cancel := deadline.After(ctx, timeout)
 			defer cancel()
 			all[i].found, all[i].err = all[i].ask(ctx)
 			return nil
 		})
 	}
 	_ = asking.Wait() // each probe keeps its error
-}
-
-// withTimeout is context.WithTimeout with a cause that names the timeout.
-func withTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%w after %v", context.DeadlineExceeded, human.Duration(timeout)))
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -34,7 +35,7 @@ func (h *Host) Silence(ctx context.Context, self slots.Record, why string) error
 	if err != nil {
 		return fmt.Errorf("silence.matchers: %w", err)
 	}
-	ctx, cancel := withTimeout(ctx, silenceTimeout)
+	ctx, cancel := deadline.After(ctx, silenceTimeout)
 	defer cancel()
 	server := silenceServer(c)
 	own, now, err := server.silencesOf(ctx, self)
@@ -70,7 +71,7 @@ func (h *Host) Unsilence(ctx context.Context, self slots.Record, isHealthy bool)
 	if !c.IsSet() {
 		return nil
 	}
-	ctx, cancel := withTimeout(ctx, silenceTimeout)
+	ctx, cancel := deadline.After(ctx, silenceTimeout)
 	defer cancel()
 	server := silenceServer(c)
 	own, now, err := server.silencesOf(ctx, self)
@@ -100,7 +101,7 @@ func CheckSilence(ctx context.Context, c *config.Silence, self slots.Record) (co
 	if err != nil {
 		return nil, fmt.Errorf("silence.matchers: %w", err)
 	}
-	ctx, cancel := withTimeout(ctx, silenceTimeout)
+	ctx, cancel := deadline.After(ctx, silenceTimeout)
 	defer cancel()
 	_, _, err = silenceServer(c).silencesOf(ctx, self)
 	return matchers, err
@@ -155,7 +156,7 @@ func (a alertmanager) silencesOf(ctx context.Context, self slots.Record) (own []
 
 // mayMuteAlerts reports whether alerts fire under a silence. Without an answer it says yes, and leaves time to shorten the silence.
 func (a alertmanager) mayMuteAlerts(ctx context.Context, id string) bool {
-	ctx, cancel := withTimeout(ctx, silenceTimeout/3)
+	ctx, cancel := deadline.After(ctx, silenceTimeout/3)
 	defer cancel()
 	alerts, err := a.alerts(ctx, url.Values{"active": {"false"}, "silenced": {"true"}, "inhibited": {"true"}, "filter": nil, "receiver": nil})
 	return err != nil || slices.ContainsFunc(alerts, func(alert managedAlert) bool { return slices.Contains(alert.Status.SilencedBy, id) })

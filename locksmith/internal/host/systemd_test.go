@@ -211,7 +211,7 @@ func TestSystemdHangs(t *testing.T) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r := check(t, config.Health{BootComplete: true, SystemRunning: true, Timeout: 50 * time.Millisecond})
-	if strings.Count(r.why, "context deadline exceeded after 50ms") != 2 {
+	if strings.Count(r.why, "timed out after 50ms") != 2 {
 		t.Errorf("the reason is %q, want two timeouts", r.why)
 	}
 }

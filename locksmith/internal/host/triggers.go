@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/fetch"
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/line"
 )
@@ -92,7 +93,7 @@ const triggerTimeout = time.Minute
 
 // run runs a program with a limit for its time and for its output.
 func run(ctx context.Context, argv []string) (command.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, triggerTimeout)
+	ctx, cancel := deadline.After(ctx, triggerTimeout)
 	defer cancel()
 	r, err := command.Run(ctx, argv, command.Options{})
 	if err == nil && len(r.Stdout) >= command.MaxOutput {

@@ -79,7 +79,7 @@ func awaitJob(ctx context.Context, path dbus.ObjectPath) error {
 		case err != nil:
 			return err
 		case !retry.Sleep(ctx, jobInterval):
-			return fmt.Errorf("the job did not finish: %w", ctx.Err())
+			return fmt.Errorf("the job did not finish: %w", context.Cause(ctx))
 		}
 	}
 }

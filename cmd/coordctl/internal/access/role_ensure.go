@@ -14,7 +14,6 @@ import (
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
-	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -138,10 +137,6 @@ func limitUnlessLimited(r cli.Request, prefix string) error {
 	if err != nil || slices.ContainsFunc(usage.GetFolders(), isLimit) {
 		return err
 	}
-	if _, err := space.Limit(r.Ctx, &coordv1.LimitRequest{Prefix: []byte(prefix), MaxBytes: new(int64(maxBytesOfMachines))}); err != nil {
-		return err
-	}
-	r.Notef("Limited %s to %s; lower that if the quota is below 2 GiB. Its history has a limit too, which 'coordctl retention' keeps free.",
-		prefix, human.Size(maxBytesOfMachines))
-	return nil
+	_, err = space.Limit(r.Ctx, &coordv1.LimitRequest{Prefix: []byte(prefix), MaxBytes: new(int64(maxBytesOfMachines))})
+	return err
 }

@@ -56,6 +56,8 @@ func writeReport(t *output.Text, report *health.Report, kinds [][]health.Problem
 func headline(report *health.Report) string {
 	state := strings.ToUpper(string(report.State))
 	switch n := len(report.Distinct()); {
+	case n == 1 && report.Problems[0].Code == health.WaitsForCluster: // everybody who starts a cluster sees this
+		return "NOT READY: the cluster does not serve yet"
 	case n == 1:
 		return state + ": 1 problem"
 	case n > 1:

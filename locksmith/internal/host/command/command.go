@@ -81,7 +81,7 @@ func Run(ctx context.Context, argv []string, o Options) (Result, error) {
 		return r, nil
 	}
 	if ctx.Err() != nil {
-		return r, fmt.Errorf("command: %s did not finish in time: %w", argv[0], context.Cause(ctx))
+		return r, fmt.Errorf("command: %s did not finish: %w", argv[0], context.Cause(ctx))
 	}
 	return r, fmt.Errorf("command: %s: %s", argv[0], cmd.ProcessState)
 }

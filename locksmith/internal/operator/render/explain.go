@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -97,12 +98,13 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 	if m.Hold != nil {
 		fmt.Fprintf(w, "To end its hold, run: locksmithctl --group '%s' unhold '%s'\n", group, line.Printable(m.Name()))
 	}
+	unlock := shell.Unlock(group, m.Name())
 	if m.Holder != nil && plan.IsUndone(m.Holder) {
-		fmt.Fprintf(w, "Repair it; 'journalctl -u locksmithd' there shows what has failed. 'locksmithctl --group %s unlock %s' lets another machine go down.\n", group, m.ID)
+		fmt.Fprintf(w, "Repair it; 'journalctl -u locksmithd' there shows what has failed. To let another machine go down, run: %s\n", unlock)
 	} else if m.Holder != nil && m.Reasons.Has(reason.UpdateFailed) {
-		fmt.Fprintf(w, "It keeps its slot until 'locksmithctl rollout retry', or 'locksmithctl --group %s unlock %s'.\n", group, m.ID)
+		fmt.Fprintf(w, "It keeps its slot until 'locksmithctl rollout retry', or until you run: %s\n", unlock)
 	} else if m.Holder != nil && plan.HasFailed(m.Holder) && m.Holder.Group == group {
-		fmt.Fprintf(w, "It keeps its slot until its health checks and hooks pass, or 'locksmithctl --group %s unlock %s'.\n", group, m.ID)
+		fmt.Fprintf(w, "It keeps its slot until its health checks and hooks pass, or until you run: %s\n", unlock)
 	}
 	if m.Unhealthy {
 		fmt.Fprintln(w, "Any later stage waits until its health checks pass. Then its soak begins again.")

@@ -198,7 +198,7 @@ func printDamage(w io.Writer, damaged []*slots.DamagedError) {
 	for _, d := range damaged[:min(len(damaged), maxDamageShown)] {
 		fmt.Fprintf(w, "CANNOT READ %s: %s\n", d.Key, line.Printable(d.Why))
 		if d.ID != "" {
-			fmt.Fprintf(w, "  No machine gets a slot until it is removed: locksmithctl -group %s unlock --force %s\n", d.Group, d.ID)
+			fmt.Fprintf(w, "  No machine gets a slot until it is removed: locksmithctl --group %s unlock --force %s\n", d.Group, d.ID)
 		}
 	}
 	if more := len(damaged) - maxDamageShown; more > 0 {

@@ -2,11 +2,9 @@ package report
 
 import (
 	"cmp"
-	"strings"
 
-	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes/input"
 )
 
 // Advice is a command that helps.
@@ -35,11 +33,13 @@ func lookAdvice(group, name string) []Advice {
 	return []Advice{explainAdvice(group, name), readLog("locksmithd")}
 }
 
-func readLog(unit string) Advice { return Advice{"on that machine", "journalctl -u " + word(unit)} }
+func readLog(unit string) Advice {
+	return Advice{"on that machine", "journalctl -u " + shell.Word(unit)}
+}
 
 // explainAdvice returns the command that says why a machine waits.
 func explainAdvice(group, name string) Advice {
-	return Advice{"for details", command("--group "+word(group)+" explain", name)}
+	return Advice{"for details", shell.Locksmithctl("--group "+shell.Word(group)+" explain", name)}
 }
 
 // forgetAdvice returns the command that takes a machine off the list.
@@ -50,9 +50,9 @@ func forgetAdvice(group, name string) Advice {
 // DamageAdvice returns the command that removes a key which cannot be read.
 func DamageAdvice(d *slots.DamagedError) Advice {
 	if d.ID != "" {
-		return Advice{"when you have checked the machine", command("--group "+word(d.Group)+" unlock --force --reason unreadable", d.ID)}
+		return Advice{"when you have checked the machine", shell.Locksmithctl("--group "+shell.Word(d.Group)+" unlock --force --reason unreadable", d.ID)}
 	}
-	return Advice{"if no newer release has written it; then set its limits again", "coordctl del " + word(d.Key)}
+	return Advice{"if no newer release has written it; then set its limits again", "coordctl del " + shell.Word(d.Key)}
 }
 
 // LimitAdvice returns the command that lets one machine of a group or, with "", of the cluster go down.
@@ -60,32 +60,21 @@ func LimitAdvice(group string) Advice {
 	if group == "" {
 		return Advice{"to go on", "locksmithctl policy --cluster --max 1"}
 	}
-	return Advice{"to go on", "locksmithctl --group " + word(group) + " set-max 1"}
+	return Advice{"to go on", "locksmithctl --group " + shell.Word(group) + " set-max 1"}
 }
 
 // ForgetCommand returns the command after which nobody waits for a machine.
-func ForgetCommand(group, name string) string { return command("--group "+word(group)+" forget", name) }
+func ForgetCommand(group, name string) string {
+	return shell.Locksmithctl("--group "+shell.Word(group)+" forget", name)
+}
 
 // UpdateCommand returns the command that updates a group now.
 func UpdateCommand(group string) string {
-	return "locksmithctl rollout start --group " + word(group) + " --update"
+	return "locksmithctl rollout start --group " + shell.Word(group) + " --update"
 }
 
 // UnlockCommand returns the command that releases a slot.
-func UnlockCommand(r *slots.Record) string {
-	return command("--group "+word(r.Group)+" unlock", r.Name())
-}
-
-// command returns a command of locksmithctl about a machine. People paste it into a shell, and machines choose their names.
-func command(words, name string) string {
-	if strings.HasPrefix(name, "-") {
-		words += " --"
-	}
-	return "locksmithctl " + words + " " + word(name)
-}
-
-// word returns a text as one word for a shell.
-func word(text string) string { return input.ShellWord(line.Printable(text)) }
+func UnlockCommand(r *slots.Record) string { return shell.Unlock(r.Group, r.Name()) }
 
 func startAgent() Advice { return Advice{"there, if the machine runs", "systemctl restart locksmithd"} }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -170,7 +171,7 @@ func (rd *Reader) RolloutCaveats(ctx context.Context, v *rollout.View, fleet *sl
 			u.Groups = append(u.Groups, name)
 		}
 	}
-	pause := "To stop them, run: locksmithctl pause --group " + word(v.Group) + " --reason WHY"
+	pause := "To stop them, run: locksmithctl pause --group " + shell.Word(v.Group) + " --reason WHY"
 	c.warn("these machines have a request of their own, and reboot anyway:", u.OwnRequests, pause)
 	c.warn("these agents are of an earlier release, and reboot anyway if they have a request of their own:", u.EarlierAgents, pause)
 	c.warn("these agents follow no rollouts, and wait for this one only if their user may read "+rollout.Prefix(rd.prefix)+":", u.NotFollowing, "")
@@ -215,7 +216,7 @@ func (rd *Reader) boundByOthers(ctx context.Context, v *rollout.View, g *slots.G
 		}
 		if isScheduled {
 			c.warn("these agents are of an earlier release, and wait until "+why.String()+":", shared,
-				"Upgrade them, or run: "+command("rollout cancel", r.ID))
+				"Upgrade them, or run: "+shell.Locksmithctl("rollout cancel", r.ID))
 		} else if len(shared) > 0 {
 			c.Warnings = append(c.Warnings, line.Few(shared, ", ", maxWarnedNames)+" cannot reboot yet: "+why.String())
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -113,7 +114,7 @@ func (j *judge) run() {
 // expiry returns the problem of the machines that are too late.
 func (j *judge) expiry() Problem {
 	p := groupProblem(reason.NoWindow, "the rollout expires before the turn of "+line.Few(j.tooLate, ", ", maxNames),
-		Advice{"to see why", "locksmithctl --group " + word(j.Group) + " plan"}, Advice{"to see a machine's windows, there", "locksmithd config"})
+		Advice{"to see why", "locksmithctl --group " + shell.Word(j.Group) + " plan"}, Advice{"to see a machine's windows, there", "locksmithd config"})
 	if j.ID != "" { // not a dry run
 		p.Advice = append(p.Advice, Advice{"to start another with a later --expires", "locksmithctl rollout cancel " + j.ID})
 	}
@@ -291,7 +292,7 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 	case seen.Hold != nil && !seen.Hold.Until.Before(j.Expires):
 		p.Because(reason.OnHold, withReasons("it is on hold until after the rollout expires", seen.Hold.Reason))
 		p.Since = seen.Hold.Since
-		p.Advice = []Advice{{"to end the hold", command("--group "+word(j.Group)+" unhold", m.Name)}}
+		p.Advice = []Advice{{"to end the hold", shell.Locksmithctl("--group "+shell.Word(j.Group)+" unhold", m.Name)}}
 	case m.Preparation.Error != "" && !seen.IsAbsent():
 		return j.diagnosePreparation(m)
 	case general != nil && general.Kind == KindStuck && j.Unit == "" && seen.Standing != plan.Settled: // the reboot may mend an unhealthy one
@@ -374,7 +375,7 @@ func (j *judge) record(m *Machine, p *Problem) {
 	}
 	skip := Advice{"to go on without it", j.command("skip", m)}
 	if m.State == rollout.Failed && p.Reasons.Has(reason.Standby) { // a skip would leave the bad version on the standbys
-		skip = Advice{"to cancel the rollout", command("rollout cancel", j.ID)}
+		skip = Advice{"to cancel the rollout", shell.Locksmithctl("rollout cancel", j.ID)}
 	}
 	if j.isAwaitedAfterSkip(m, p) {
 		p.Advice = append(p.Advice, Advice{"to go on, first", ForgetCommand(j.Group, m.Name)})
@@ -405,9 +406,9 @@ func (j *judge) isAwaitedAfterSkip(m *Machine, p *Problem) bool {
 // command returns a command about a machine of the rollout.
 func (j *judge) command(verb string, m *Machine) string {
 	if j.ID == "" { // a dry run
-		return command("--group "+word(j.Group)+" rollout "+verb, m.Name)
+		return shell.Locksmithctl("--group "+shell.Word(j.Group)+" rollout "+verb, m.Name)
 	}
-	return command("rollout "+verb+" --id "+j.ID, m.Name)
+	return shell.Locksmithctl("rollout "+verb+" --id "+j.ID, m.Name)
 }
 
 // diagnoseDown returns the problem of a machine that the limits count, or nil if it will come back.
@@ -522,7 +523,7 @@ func (j *judge) blame(never []plan.Machine, others []awaited) {
 		}
 	}
 	if len(j.Problems) == 0 && len(j.tooLate) == 0 {
-		p := Problem{Kind: KindStuck, Advice: []Advice{{"to see the limits", "locksmithctl --group " + word(j.Group) + " policy"}}}
+		p := Problem{Kind: KindStuck, Advice: []Advice{{"to see the limits", "locksmithctl --group " + shell.Word(j.Group) + " policy"}}}
 		p.Because(reason.Other, never[0].Name()+" gets no slot", never[0].Reasons...)
 		j.Problems = append(j.Problems, p)
 	}
@@ -541,7 +542,7 @@ func (j *judge) competes(r *slots.Record) bool {
 func (j *judge) groupProblems() (all []Problem) {
 	if d := j.fleet.Stops(j.scenario.Group); d != nil {
 		p := groupProblem(reason.Damaged, "no machine gets a slot while this key is unreadable: "+d.Key,
-			Advice{"for details", "locksmithctl --group " + word(j.Group) + " plan"})
+			Advice{"for details", "locksmithctl --group " + shell.Word(j.Group) + " plan"})
 		p.Reasons[0].Subject = d.Key
 		all = append(all, p)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -91,7 +92,7 @@ func groupProblem(code reason.Code, finding string, advice ...Advice) Problem {
 func diagnoseExpiry(id string) Problem {
 	return Problem{
 		Kind: KindPaused, Why: "rollout " + id + " has expired while it was paused, so its machines do not reboot, not even for their own updates",
-		Reasons: reason.List{{Code: reason.RolloutExpired, Subject: id}}, Advice: []Advice{{"to let them reboot", command("rollout cancel", id)}},
+		Reasons: reason.List{{Code: reason.RolloutExpired, Subject: id}}, Advice: []Advice{{"to let them reboot", shell.Locksmithctl("rollout cancel", id)}},
 	}
 }
 
@@ -99,7 +100,7 @@ func diagnoseExpiry(id string) Problem {
 func DiagnosePause(group string, pause *slots.Pause) Problem {
 	what, flags := "the cluster", "--cluster"
 	if group != "" {
-		what, flags = "group "+group, "--group "+word(group)
+		what, flags = "group "+group, "--group "+shell.Word(group)
 	}
 	p := Problem{Kind: KindPaused, Since: pause.Since, Advice: []Advice{{"to go on", "locksmithctl resume " + flags}}}
 	p.Because(reason.Paused, withReasons(what+" is paused by "+pause.By, pause.Reason))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/recipes/human"
 )
@@ -29,7 +30,7 @@ func unhealthyAdvice(group string, m *plan.Machine) []Advice {
 	case m.Down:
 		return append(advice, Advice{"to let others go down", ForgetCommand(group, m.Name())})
 	}
-	return append(advice, Advice{"to make others wait", "locksmithctl --group " + word(group) + " policy --count-missing"})
+	return append(advice, Advice{"to make others wait", "locksmithctl --group " + shell.Word(group) + " policy --count-missing"})
 }
 
 // diagnoseHealth finds a machine without a slot whose checks have been failing for too long.

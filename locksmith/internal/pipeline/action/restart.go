@@ -153,20 +153,20 @@ func (m *Machine) addRules(ctx context.Context, c *restart.Config) error {
 
 // awaitGroups is findGroups as a part of the wait for a slot. It says which groups it has found.
 func (m *Machine) awaitGroups(ctx context.Context, c *restart.Config) error {
-	end := time.Now().Add(c.Wait)
-	ctx, cancel := context.WithDeadline(ctx, end)
+	c.WaitBegan = time.Now()
+	ctx, cancel := c.WithinWait(ctx)
 	defer cancel()
+
 	switch err := m.findGroups(ctx, c); {
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("%w of %s: the store has not answered: %w", restart.ErrNoSlot, m.Group.Name(), err)
+		return c.NoSlot(ctx, "the store has not answered: "+err.Error())
 	case err != nil:
 		return err
 	case c.Home != "":
-		c.Report(fmt.Sprintf("takes its turn in group %s, and counts as down in group %s", m.Group.Name(), c.Home))
+		c.Report(fmt.Sprintf("Waiting for %s, and for the limits of the machine's group %s", c.LockName(), c.Home))
 	default:
-		c.Report("takes its turn in group " + m.Group.Name())
+		c.Report("Waiting for " + c.LockName())
 	}
-	c.Wait = time.Until(end)
 	return nil
 }
 

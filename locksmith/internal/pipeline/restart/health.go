@@ -25,7 +25,7 @@ func (c *Config) awaitHealthy(ctx context.Context, t *turn, systemd Systemd) err
 	t.BeginVerifying("the restart", time.Now(), false)
 	unit := unitWatch{systemd: systemd, name: c.Unit}
 	checks := pipeline.Checks{Periods: health.Periods{StableFor: c.StableFor}, Machine: c.Health, Unit: c.check}
-	why, hasFailed := fmt.Errorf("%s was not stable for %v", c.Unit, human.Duration(c.StableFor)), false
+	why, hasFailed := fmt.Errorf("it was not stable for %v", human.Duration(c.StableFor)), false
 	progress := checkProgress{config: c, turn: t}
 	defer progress.clearNote(ctx)
 	for {
@@ -40,7 +40,7 @@ func (c *Config) awaitHealthy(ctx context.Context, t *turn, systemd Systemd) err
 			return unit.look(ctx) // it may have died during the checks
 		}
 		if result.Why.Code == reason.Unhealthy && (interrupted == nil || !hasFailed) { // an interrupted check says less than the one before it
-			why, hasFailed = fmt.Errorf("%s: the check did not pass: %w", c.Unit, result.Why), true
+			why, hasFailed = result.Why, true
 		}
 		if interrupted == nil {
 			progress.show(ctx, result.Why)
@@ -52,8 +52,10 @@ func (c *Config) awaitHealthy(ctx context.Context, t *turn, systemd Systemd) err
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return why
 	}
-	return fmt.Errorf("%w, within %v", why, human.Duration(c.Deadline))
+	return fmt.Errorf("%s was not healthy within %v: %w", c.Unit, human.Duration(c.Deadline), why)
 }
+
+func (c *Config) reportChecking() { c.Report("Checking that " + c.Unit + " stays healthy") }
 
 func (c *Config) check(ctx context.Context) error {
 	if len(c.Check) == 0 {
@@ -82,7 +84,7 @@ type checkProgress struct {
 func (p *checkProgress) show(ctx context.Context, why reason.Reason) {
 	if why.Code != reason.Unhealthy {
 		if p.shown != "" {
-			p.config.Report("watches " + p.config.Unit)
+			p.config.reportChecking()
 		}
 		p.clearNote(ctx)
 		return
@@ -93,7 +95,7 @@ func (p *checkProgress) show(ctx context.Context, why reason.Reason) {
 	}
 
 	p.shown, p.shownAt = failure, time.Now()
-	p.config.Report("watches " + p.config.Unit + ": " + failure)
+	p.config.Report(p.config.Unit + " is not healthy yet, because " + failure)
 	p.setNote(ctx, p.config.progressNote()+": "+failure)
 }
 

@@ -27,6 +27,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/deadline"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
@@ -60,6 +62,8 @@ type Config struct {
 	Check     []string          // program and arguments that must exit with 0 at the end; empty: no check
 	Report    func(line string) // gets the progress for operators, one line per call
 
+	// WaitBegan is when Wait began to run, if that was before Run.
+	WaitBegan time.Time
 	// Admission has the rules of the machine. The restart waits until it is admitted, within Wait.
 	Admission admission.Controller
 	// OnlyIfRunning leaves a unit alone that somebody has stopped, as systemctl try-restart does.
@@ -103,18 +107,45 @@ var (
 	// ErrStopped says that the unit was left alone: see Config.OnlyIfRunning.
 	ErrStopped = errors.New("the unit is not running")
 	// ErrKept says that the unit may not be healthy. The machine keeps its slot.
-	ErrKept = errors.New("keeps its slot")
+	ErrKept = errors.New("keeps the restart lock")
 	// ErrSuperseded says that the restart was interrupted, and that a newer one goes on in its place.
 	ErrSuperseded = errors.New("superseded by a newer restart")
 )
 
-// noSlot is the error after the end of ctx. waited says who held the slots, and why.
-func (c *Config) noSlot(ctx context.Context, waited string) error {
-	return fmt.Errorf("%w of %s: %w: %s", ErrNoSlot, c.Group.Name(), ctx.Err(), waited)
+// LockName is what messages call the slot of the restart. It names the group only if that is not the unit's own.
+func (c *Config) LockName() string { return "the restart lock" + c.inGroup() }
+
+func (c *Config) inGroup() string {
+	if c.Group.Name() == unitname.Group(c.Unit) {
+		return ""
+	}
+	return " of group " + c.Group.Name()
 }
 
+// WithinWait returns a context that ends when the restart has waited for as long as it may.
+func (c *Config) WithinWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithDeadlineCause(ctx, cmp.Or(c.WaitBegan, time.Now()).Add(c.Wait), deadline.Error(c.Wait))
+}
+
+// NoSlot returns the [ErrNoSlot] of a wait whose context has ended. obstacle says what the restart has waited for.
+func (c *Config) NoSlot(ctx context.Context, obstacle string) error {
+	ended := "interrupted while"
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		ended = context.Cause(ctx).Error()
+	}
+	return &noSlotError{text: ended + " waiting for " + c.LockName() + ": " + obstacle, cause: ctx.Err()}
+}
+
+type noSlotError struct {
+	text  string
+	cause error
+}
+
+func (e *noSlotError) Error() string   { return e.text }
+func (e *noSlotError) Unwrap() []error { return []error{ErrNoSlot, e.cause} }
+
 func (c *Config) kept(because error) error {
-	return fmt.Errorf("%w; %s %w of %s", because, c.ID, ErrKept, c.Group.Name())
+	return fmt.Errorf("%w; %s %w%s", because, c.Name(), ErrKept, c.inGroup())
 }
 
 // Run waits for a slot, restarts the unit, watches it, and releases the slot. The error
@@ -124,7 +155,7 @@ func Run(ctx context.Context, c Config, systemd Systemd) error {
 	if err := c.CheckUnit(ctx, systemd); err != nil {
 		return err
 	}
-	waiting, cancel := context.WithTimeout(ctx, c.Wait)
+	waiting, cancel := c.WithinWait(ctx)
 	defer cancel()
 	lock, err := c.lockMachine(waiting)
 	if err != nil {
@@ -239,8 +270,8 @@ func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
 
 // restartUnit restarts the unit and watches it. Without an error it is healthy. before is its earlier state.
 func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) (before systemd.Unit, err error) {
-	c.Report(c.progressNote())
-	bounded, cancel := context.WithTimeout(ctx, c.Deadline)
+	c.Report("Restarting " + c.Unit)
+	bounded, cancel := deadline.After(ctx, c.Deadline)
 	defer cancel()
 	if u, err := systemd.Unit(bounded, c.Unit); err == nil { // without it, a skipped start may count as a failure
 		before = u
@@ -248,7 +279,7 @@ func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) (bef
 	t.Touch()
 	err = systemd.Restart(bounded, c.Unit)
 	if err == nil {
-		c.Report("watches " + c.Unit)
+		c.reportChecking()
 		err = c.awaitHealthy(bounded, t, systemd)
 	}
 	if err != nil && c.hasMoved(bounded, systemd, before) {
@@ -288,7 +319,7 @@ func (c *Config) keep(ctx context.Context, t *turn, before systemd.Unit, why err
 		return c.kept(fmt.Errorf("%w (not recorded: %v)", why, err))
 	}
 	if err := c.saveFailure(ctx, t.Slot(), before); err != nil {
-		c.Report("no agent will release the slot: " + err.Error())
+		c.Report("No agent will release the restart lock: " + err.Error())
 	}
 	return c.kept(why)
 }
@@ -300,7 +331,7 @@ func (c *Config) release(ctx context.Context, release func(context.Context) erro
 	defer cancel()
 	err := release(ctx)
 	if errors.Is(err, slots.ErrNotHeld) {
-		c.Report("somebody had released the slot")
+		c.Report("Somebody had released the restart lock already")
 		return nil
 	}
 	return err

@@ -199,7 +199,7 @@ func (f *fleet) wait(c Config, running *sync.WaitGroup, done func(error)) {
 	waits := make(chan string, 100)
 	c.Report = func(line string) { waits <- line }
 	running.Go(func() { done(Run(f.t.Context(), c, &fake{})) })
-	if line := <-waits; !strings.HasPrefix(line, "waits: ") {
+	if line := <-waits; !strings.HasPrefix(line, "Still waiting: ") {
 		f.t.Errorf("%s reported %q, want that it waits", c.ID, line)
 	}
 }
@@ -271,10 +271,10 @@ func testFailureStops(t *testing.T, f *fleet) {
 	next.Report = func(line string) { said = append(said, line) }
 	other := &fake{}
 	err := Run(t.Context(), next, other)
-	if !errors.Is(err, ErrNoSlot) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "host-bad holds the slot: restart of web.service: failed") {
+	if !errors.Is(err, ErrNoSlot) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "host-bad holds the lock (restart of web.service: failed") {
 		t.Errorf("Run returned %v, want ErrNoSlot that names the holder", err)
 	}
-	if len(said) != 1 || !strings.Contains(said[0], "host-bad holds the slot: restart of web.service: failed") {
+	if len(said) != 1 || !strings.Contains(said[0], "host-bad holds the lock (restart of web.service: failed") {
 		t.Errorf("the waiting machine reported %q, want one line about the holder", said)
 	}
 	if other.began != 0 {
@@ -369,7 +369,7 @@ func testDiesDuringCheck(t *testing.T, f *fleet) {
 func testCheckFails(t *testing.T, f *fleet) {
 	c := f.config("m")
 	c.Deadline, c.Check = 12*time.Second, []string{"sh", "-c", "echo no page; exit 7"}
-	isKept(t, Run(t.Context(), c, &fake{}), `did not pass: sh: exit code 7: no page`)
+	isKept(t, Run(t.Context(), c, &fake{}), `was not healthy within 12s: sh: exit code 7: no page`)
 	f.kept(c, "no page")
 }
 
@@ -496,8 +496,11 @@ func testFailingCheckShows(t *testing.T, f *fleet) {
 		t.Fatal(err)
 	}
 
-	const watches = "watches web.service"
-	want := []string{"restarts web.service", watches, watches + ": the check fails: answer 1 is 404", watches, "web.service is healthy"}
+	const checking = "Checking that web.service stays healthy"
+	want := []string{
+		"Restarting web.service", checking, "web.service is not healthy yet, because the check fails: answer 1 is 404", checking,
+		"web.service is healthy",
+	}
 	if !slices.Equal(said, want) || !strings.Contains(note, "answer 1 is 404") {
 		t.Errorf("the machine reported %q, and its slot had the note %q; want %q", said, note, want)
 	}
@@ -638,7 +641,7 @@ func testByHand(t *testing.T, f *fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := Run(t.Context(), c, &fake{}); err == nil || !strings.Contains(err.Error(), "m holds the slot: taken by hand") {
+	if err := Run(t.Context(), c, &fake{}); err == nil || !strings.Contains(err.Error(), "m holds the lock (taken by hand)") {
 		t.Errorf("Run returned %v, want an error that names the operator's slot", err)
 	}
 	if _, err := slot.Verify(t.Context()); err != nil {
@@ -681,7 +684,7 @@ func testSameMachine(t *testing.T, f *fleet) {
 	if err := Run(t.Context(), one, &fake{}); err == nil || !strings.Contains(err.Error(), busy) {
 		t.Errorf("Run returned %v, want an error about the other restart", err)
 	}
-	if !slices.Equal(said, []string{"waits: " + busy}) {
+	if !slices.Equal(said, []string{"Still waiting: " + busy}) {
 		t.Errorf("the restart reported %q, want that it waits for the other one", said)
 	}
 	lock.Close()

@@ -43,7 +43,7 @@ func (c *Config) lockMachine(ctx context.Context) (*os.File, error) {
 			c.waits(reason.New(reason.Busy, busy))
 		}
 		if !retry.Sleep(ctx, lockInterval) {
-			return nil, c.noSlot(ctx, busy)
+			return nil, c.NoSlot(ctx, busy)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func (c *Config) takeTurn(ctx context.Context) (*turn, error) {
 		if release, err := c.Inhibit(ctx); err == nil {
 			t.allowShutdown = release
 		} else { // not every machine has logind, and the store keeps the agent from rebooting
-			c.Report("cannot block shutdowns meanwhile: " + err.Error())
+			c.Report("Cannot block shutdowns during the restart: " + err.Error())
 		}
 	}
 	return t, nil
@@ -174,13 +174,13 @@ func (c *Config) awaitClearTurn(ctx context.Context, systemd Systemd) (*turn, er
 			c.waits(why...)
 		}
 		if !retry.Sleep(ctx, interval) {
-			return nil, c.noSlot(ctx, reported)
+			return nil, c.NoSlot(ctx, reported)
 		}
 	}
 }
 
 func (c *Config) waits(why ...reason.Reason) {
-	c.Report("waits: " + reason.List(why).String())
+	c.Report("Still waiting: " + reason.List(why).String())
 	if c.OnWait != nil {
 		c.OnWait(why)
 	}
@@ -242,7 +242,7 @@ func (c *Config) awaitTurn(ctx context.Context, t *turn) (err error) {
 		hasSlot, err = c.poll(ctx, t, w, &reported)
 	}
 	if !hasSlot && ctx.Err() != nil {
-		err = c.noSlot(ctx, cmp.Or(reported, "the store has not answered"))
+		err = c.NoSlot(ctx, cmp.Or(reported, "the store has not answered"))
 	}
 	if !hasSlot && w.InDoubt { // a failed attempt may have taken a slot; one that an earlier restart kept stays kept
 		err = errors.Join(err, c.release(ctx, func(ctx context.Context) error { return w.Leave(ctx, c.Want()) }))
@@ -322,5 +322,5 @@ func whyNot(g *slots.Group, refused *slots.RefusedError) reason.Reason {
 }
 
 func describe(r slots.Record) string {
-	return fmt.Sprintf("%s holds the slot: %s", r.Name(), cmp.Or(r.Failed, r.Note, r.Reason, "taken by hand"))
+	return fmt.Sprintf("%s holds the lock (%s)", r.Name(), cmp.Or(r.Failed, r.Note, r.Reason, "taken by hand"))
 }

@@ -1,0 +1,26 @@
+// Package shell writes the commands that messages tell an operator to run. People paste them into a shell, and machines choose
+// their own names, so each name must stay one word.
+package shell
+
+import (
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// Word returns a text as one word for a shell.
+func Word(text string) string { return input.ShellWord(line.Printable(text)) }
+
+// Locksmithctl returns a command of locksmithctl whose last argument is a name.
+func Locksmithctl(words, name string) string {
+	if strings.HasPrefix(name, "-") {
+		words += " --"
+	}
+	return "locksmithctl " + words + " " + Word(name)
+}
+
+// Unlock returns the command that releases the slot of a machine. Pass its host name if that is known, and else its ID.
+func Unlock(group, machine string) string {
+	return Locksmithctl("--group "+Word(group)+" unlock", machine)
+}
