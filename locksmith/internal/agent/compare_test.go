@@ -118,7 +118,7 @@ func TestCompare(t *testing.T) {
 		if got != want {
 			t.Errorf("%+v: the answer is %d, want %d: %s", c, got, want, answers[row].store)
 		}
-		if answers[row].want == leaveAlone && !strings.Contains(why, "locksmithctl --group 'web' unlock 'm1'") {
+		if answers[row].want == leaveAlone && !strings.HasSuffix(why, "locksmithctl --group web unlock "+r.Hostname) {
 			t.Errorf("%+v: %q does not name the command that helps", c, why)
 		}
 	}

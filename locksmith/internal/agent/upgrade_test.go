@@ -70,7 +70,7 @@ func TestEndsOfAFallback(t *testing.T) {
 			withState(t, func(w *world) {
 				w.upgrades(newKernel, oldRelease)
 				w.steps(Verifying, Failed)
-				w.why("locksmithctl --group 'web' unlock 'm1'")
+				w.why("locksmithctl --group web unlock one")
 				repair(w)
 				w.steps(Idle)
 				w.phases()

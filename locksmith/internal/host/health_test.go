@@ -102,7 +102,7 @@ func TestHangingChecks(t *testing.T) {
 		c.Exec = append(c.Exec, []string{"/bin/sh", "-c", `trap "" TERM; while :; do sleep 60; done`})
 	}
 	for _, p := range (&Host{Settings: &config.Config{Health: c}}).check(t.Context()) {
-		if !strings.Contains(fmt.Sprint(p.err), "deadline exceeded") {
+		if !strings.Contains(fmt.Sprint(p.err), "timed out after 100ms") {
 			t.Errorf("the hanging check %s returned %v", p.name, p.err)
 		}
 	}

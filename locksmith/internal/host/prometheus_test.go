@@ -102,9 +102,9 @@ func TestPrometheusProtected(t *testing.T) {
 	expect(t, ask(config.Prometheus{URL: server.URL, TokenFile: token}, 0))
 	expect(t, ask(config.Prometheus{URL: server.URL}, 0), "prometheus: no answer, so it blocks: status 302")
 	for text, got := range map[string][]string{
-		"no such file":      ask(config.Prometheus{URL: server.URL, TokenFile: token + "x"}, 0),
-		"deadline exceeded": ask(config.Prometheus{URL: server.URL + "/hang"}, 100*time.Millisecond),
-		"refused":           ask(config.Prometheus{URL: "http://127.0.0.1:1"}, 0),
+		"no such file":          ask(config.Prometheus{URL: server.URL, TokenFile: token + "x"}, 0),
+		"timed out after 100ms": ask(config.Prometheus{URL: server.URL + "/hang"}, 100*time.Millisecond),
+		"refused":               ask(config.Prometheus{URL: "http://127.0.0.1:1"}, 0),
 	} {
 		if len(got) != 1 || !strings.Contains(got[0], "so it blocks") || !strings.Contains(got[0], text) {
 			t.Errorf("the reasons are %q, want one with %q", got, text)

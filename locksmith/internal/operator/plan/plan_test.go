@@ -84,7 +84,7 @@ func TestInterruptedRestart(t *testing.T) {
 		}}
 		for group := range s.Groups {
 			why := strings.Join(Of(s, group, noon).Machines[0].Why, "; ")
-			if !strings.Contains(why, test.want) || strings.Contains(why, "--group 'unit-web' unlock 'c'") != (test.want != "") {
+			if !strings.Contains(why, test.want) || strings.Contains(why, "--group unit-web unlock c") != (test.want != "") {
 				t.Errorf("%s: the plan of %s says %q, want %q", name, group, why, test.want)
 			}
 		}

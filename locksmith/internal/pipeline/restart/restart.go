@@ -313,7 +313,7 @@ func (c *Config) keep(ctx context.Context, t *turn, before systemd.Unit, why err
 	defer cancel()
 	err := t.Fail(ctx, why.Error(), time.Now())
 	if errors.Is(err, slots.ErrNotHeld) {
-		return fmt.Errorf("%w; somebody had released the slot", why)
+		return fmt.Errorf("%w; somebody had released the restart lock", why)
 	}
 	if err != nil { // the record still says that the restart is in progress, so no other machine continues
 		return c.kept(fmt.Errorf("%w (not recorded: %v)", why, err))

@@ -264,7 +264,7 @@ func testFailureStops(t *testing.T, f *fleet) {
 			return errors.New("restart of web.service: failed; the unit is failed, exit-code, status 3")
 		},
 	}
-	isKept(t, Run(t.Context(), bad, systemd), "restart of web.service: failed; the unit is failed, exit-code, status 3; bad keeps its slot")
+	isKept(t, Run(t.Context(), bad, systemd), "restart of web.service: failed; the unit is failed, exit-code, status 3; host-bad keeps the restart lock")
 	f.kept(bad, "exit-code, status 3")
 
 	var said []string
@@ -660,11 +660,11 @@ func testSlotReleased(t *testing.T, f *fleet) {
 	if err := Run(t.Context(), c, &fake{restart: unlock}); err != nil {
 		t.Errorf("Run returned %v for a healthy unit", err)
 	}
-	if !slices.Contains(said, "somebody had released the slot") {
+	if !slices.Contains(said, "Somebody had released the restart lock already") {
 		t.Errorf("the reports %q do not mention the released slot", said)
 	}
 	systemd := &fake{restart: func(ctx context.Context) error { return errors.Join(unlock(ctx), errors.New("bad")) }}
-	if err := Run(t.Context(), c, systemd); err == nil || !strings.Contains(err.Error(), "bad; somebody had released the slot") {
+	if err := Run(t.Context(), c, systemd); err == nil || !strings.Contains(err.Error(), "bad; somebody had released the restart lock") {
 		t.Errorf("Run returned %v, want an error about the unit and the slot", err)
 	}
 	f.free(c)
