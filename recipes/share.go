@@ -9,6 +9,10 @@ package recipes
 // context, waiting for the function, and then unlocking. So a function that does not return has a waiter, and shows as a
 // stuck lock.
 //
+// A registration outlasts a crash by one TTL, so the plan can name an owner that never asks for its shard. With a worker that
+// crashes again and again, that would last for ever. So any worker adopts a shard that nobody has asked for during one TTL,
+// and keeps it until the planned owner waits for it.
+//
 // Why a shard has one owner
 //
 // The function runs only while the worker holds the shard's lock. The plan comes from watch events, which may be late, and
@@ -40,6 +44,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -58,7 +63,7 @@ const maxShards = 1024
 // holds it as with [WithLock]. The context of f ends with ctx, when the lock is lost, and when another worker is to get the
 // shard. f must then return, and its result is ignored. The lock is released after f has returned, never before. Within one
 // call of Share, f never runs twice at a time for the same shard. If f has not returned one TTL after its lock was lost,
-// Share logs an error and leaves all shards to the other workers until f returns.
+// Share logs an error, and leaves that shard to the other workers until f returns.
 //
 // Share continues through outages of the store and lost sessions. When ctx ends, it waits for each f, releases all
 // shards, and returns the error of ctx. Closing the client ends it too, but the shards then stay locked for one TTL. Share
@@ -91,6 +96,9 @@ func (l Locker) Share(
 	ctx, stop := join(ctx, client.Ctx())
 	defer stop()
 	call := &shareCall{Locker: l, name: name, shards: shards, work: f, stop: stop}
+	for range shards {
+		call.working = append(call.working, make(chan struct{}, 1))
+	}
 
 	options := lockerSessionOptions(cmp.Or(l.TTLSeconds, DefaultTTLSeconds))
 	options.Identity = l.Identity
@@ -107,6 +115,7 @@ func (l Locker) Share(
 		}
 		return nil
 	})
+	call.formerTasks.Wait()
 
 	switch {
 	case call.panicked != nil:
@@ -144,12 +153,29 @@ type shareCall struct {
 	work   func(context.Context, int, fence.Token) error
 	stop   context.CancelFunc // ends the call
 
-	session *Session // the latest; owned by the caller's goroutine
+	session     *Session        // the latest; owned by the caller's goroutine
+	working     []chan struct{} // by shard: has a value while the function runs
+	formerTasks sync.WaitGroup  // those of workers that have ended
 
 	mu        sync.Mutex // guards the rest while goroutines of shards run
 	hasResult bool
 	result    error
 	panicked  any
+}
+
+func (c *shareCall) ttl() time.Duration {
+	return time.Duration(cmp.Or(c.TTLSeconds, DefaultTTLSeconds)) * time.Second
+}
+
+// awaitReturn waits until the function does not run for a shard. It returns false if ctx ends first.
+func (c *shareCall) awaitReturn(ctx context.Context, shard int) bool {
+	select {
+	case c.working[shard] <- struct{}{}:
+		<-c.working[shard]
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // finish ends the call. The first result is the one that Share returns.
@@ -190,7 +216,8 @@ func (c *shareCall) notePanic(value any) {
 }
 
 // revokeFormerLease revokes the lease of the session before s, if an outage has prevented that. After an outage each lease
-// has its whole TTL again, and the worker would wait that long for its own shards. All their functions have returned.
+// has its whole TTL again, and the worker would wait that long for its own shards. Their functions have returned, or
+// have had a TTL for that.
 func (c *shareCall) revokeFormerLease(ctx context.Context, s *Session) {
 	former := c.session
 	c.session = s

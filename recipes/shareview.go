@@ -173,6 +173,7 @@ const (
 	leaveShard shardOrder = iota // give it up, or stop waiting for it
 	keepShard                    // go on if it still works on it, because the planned owner does not wait for it yet
 	takeShard                    // wait for it, and work on it
+	adoptShard                   // take it if this lasts, because nobody holds it, and the planned owner does not ask for it
 )
 
 // orders returns what the plan asks of a worker, by shard. It also returns the workers that the plan is for.
@@ -187,7 +188,9 @@ func (v *shareView) orders(worker clientv3.LeaseID) (orders []shardOrder, worker
 		switch {
 		case owner == worker:
 			orders[shard] = takeShard
-		case len(queue) > 0 && queue[0].lease == worker && !slices.ContainsFunc(queue, isOwners):
+		case len(queue) == 0:
+			orders[shard] = adoptShard
+		case queue[0].lease == worker && !slices.ContainsFunc(queue, isOwners):
 			orders[shard] = keepShard
 		}
 	}

@@ -1,10 +1,8 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strconv"
@@ -28,29 +26,24 @@ type shareWorker struct {
 	session *Session
 	view    *shareView
 
-	// These are unchanged once tasks have started.
-	registration *Hold
-	end          context.CancelCauseFunc // ends the worker, but not the call of Share
+	registration *Hold // unchanged once tasks have started
 
 	tasks   sync.WaitGroup
-	stops   []context.CancelFunc // by shard: ends its task, nil if the worker is not to have it; owned by followPlan
-	working []chan struct{}      // by shard: has a value while the function runs
-	noSpace sync.Once            // logs that the store is full
+	noSpace sync.Once // logs that the store is full
+
+	// These are by shard, and owned by followPlan.
+	stops   []context.CancelFunc // ends its task; nil if the worker is not to have it
+	adoptAt []time.Time          // zero unless its order is adoptShard
 }
 
 func newShareWorker(call *shareCall, s *Session) *shareWorker {
-	w := &shareWorker{
+	return &shareWorker{
 		call: call, session: s, view: newShareView(call.name, call.shards),
-		stops: make([]context.CancelFunc, call.shards), working: make([]chan struct{}, call.shards),
+		stops: make([]context.CancelFunc, call.shards), adoptAt: make([]time.Time, call.shards),
 	}
-	for shard := range w.working {
-		w.working[shard] = make(chan struct{}, 1)
-	}
-	return w
 }
 
-// run registers, and works on shards until ctx ends or the registration is lost. It returns why, after all functions have
-// returned.
+// run registers, and works on shards until ctx ends or the registration is lost. It returns why, when the session may be closed.
 func (w *shareWorker) run(ctx context.Context) (err error) {
 	if w.registration, err = w.register(ctx); err != nil {
 		return err
@@ -60,7 +53,6 @@ func (w *shareWorker) run(ctx context.Context) (err error) {
 	defer stop()
 	running, end := context.WithCancelCause(registered)
 	defer end(nil)
-	w.end = end
 	w.tasks.Go(func() { end(w.view.follow(running, w.registration)) })
 	w.followPlan(running)
 
@@ -68,8 +60,24 @@ func (w *shareWorker) run(ctx context.Context) (err error) {
 	cleanup, cancel := cleanupContext(ctx)
 	defer cancel()
 	_ = w.registration.Unlock(cleanup) // the end of the session removes it too
-	w.tasks.Wait()
+	w.awaitTasks()
 	return context.Cause(running)
+}
+
+// awaitTasks waits for the functions, because closing the session releases their locks. One TTL after the session was lost,
+// those locks protect nothing any more, so a function that hangs no longer keeps the worker from the other shards.
+func (w *shareWorker) awaitTasks() {
+	working, returned := context.WithCancel(context.Background())
+	w.call.formerTasks.Go(func() {
+		w.tasks.Wait()
+		returned()
+	})
+
+	select {
+	case <-working.Done():
+	case <-w.session.Context().Done():
+		retry.Sleep(working, w.call.ttl())
+	}
 }
 
 // register takes the lock of the workers, if all that hold it have the same count: rule 1 in share.go.
@@ -116,9 +124,11 @@ func (w *shareWorker) lacksSpace(err error) bool {
 // comes after the read of rule 3 in share.go.
 func (w *shareWorker) followPlan(ctx context.Context) {
 	var workers []shareEntry // of the last plan
+	var nextAdoption <-chan time.Time
 	for {
 		select {
 		case <-w.view.changed:
+		case <-nextAdoption:
 		case <-ctx.Done():
 			return
 		}
@@ -131,10 +141,37 @@ func (w *shareWorker) followPlan(ctx context.Context) {
 			orders, workers = w.view.orders(w.session.lease)
 		}
 
+		nextAdoption = w.decideAdoptions(orders, time.Now())
 		for shard, order := range orders {
 			w.obey(ctx, shard, order)
 		}
 	}
+}
+
+// decideAdoptions replaces each adoptShard: by takeShard if it has lasted for a TTL, and else by leaveShard. It returns when to
+// decide again, or nil. Of the workers that adopt a shard, the first gets keepShard next, and the others leaveShard.
+func (w *shareWorker) decideAdoptions(orders []shardOrder, now time.Time) <-chan time.Time {
+	var pending []time.Time
+	for shard, order := range orders {
+		if order != adoptShard {
+			w.adoptAt[shard] = time.Time{}
+			continue
+		}
+		if w.adoptAt[shard].IsZero() {
+			w.adoptAt[shard] = now.Add(w.call.ttl())
+		}
+
+		orders[shard] = takeShard
+		if now.Before(w.adoptAt[shard]) {
+			orders[shard] = leaveShard
+			pending = append(pending, w.adoptAt[shard])
+		}
+	}
+
+	if len(pending) == 0 {
+		return nil
+	}
+	return time.After(slices.MinFunc(pending, time.Time.Compare).Sub(now))
 }
 
 // obey starts or stops the task of a shard. A task that starts while the last one is stopping waits for the lock behind it.
@@ -171,7 +208,7 @@ func (w *shareWorker) own(ctx, wanted context.Context, shard int) {
 			w.call.finish(explainDenial(err, w.call.name))
 		}
 
-		if !retry.Sleep(wanted, restartDelay) {
+		if !w.call.awaitReturn(wanted, shard) || !retry.Sleep(wanted, restartDelay) {
 			return
 		}
 	}
@@ -195,40 +232,35 @@ func (w *shareWorker) work(ctx, wanted context.Context, shard int, hold *Hold, e
 	awaitLastEvent = events.notifyHolding(hold)
 
 	result = hold.call(wanted, carryToken(func(held context.Context, _ *Hold) error {
+		select {
+		case w.call.working[shard] <- struct{}{}:
+			defer func() { <-w.call.working[shard] }()
+		default: // The function of a hold that was lost still runs. The release lets another worker adopt the shard.
+			return nil
+		}
+
 		err := w.callFunction(held, shard, hold)
 		wasStopped = held.Err() != nil
 		return err
 	}))
 }
 
-// callFunction calls the function of Share, unless the hold ends first. That of an earlier hold, which was lost, may still run.
+// callFunction calls the function of Share, unless the hold has ended.
 func (w *shareWorker) callFunction(held context.Context, shard int, hold *Hold) error {
-	select {
-	case w.working[shard] <- struct{}{}:
-		defer func() { <-w.working[shard] }()
-	case <-held.Done():
-		return held.Err()
-	}
-
 	if err := errors.Join(held.Err(), hold.Valid()); err != nil {
 		return err
 	}
 
 	working, returned := context.WithCancel(context.Background())
 	defer returned()
-	defer context.AfterFunc(hold.Context(), func() { w.leaveIfStuck(working, shard) })()
+	defer context.AfterFunc(hold.Context(), func() { w.logIfStuck(working, shard) })()
 	return w.call.work(held, shard, hold.Token())
 }
 
-// leaveIfStuck ends the worker if a function that has lost its lock is still working a TTL later. The plan may give that
-// shard to this worker again, where it would look owned and get no work. The worker joins again when the function returns.
-func (w *shareWorker) leaveIfStuck(working context.Context, shard int) {
-	ttl := time.Duration(cmp.Or(w.call.TTLSeconds, DefaultTTLSeconds)) * time.Second
-	if !retry.Sleep(working, ttl) {
-		return
+// logIfStuck logs a function that is still working a TTL after it has lost its lock. No waiter shows such a function.
+func (w *shareWorker) logIfStuck(working context.Context, shard int) {
+	if retry.Sleep(working, w.call.ttl()) {
+		slog.Error("recipes: the work on a lost shard ignores the end of its context, so this worker leaves that shard to the others",
+			"name", w.call.name, "shard", shard)
 	}
-
-	slog.Error("recipes: the work on a lost shard ignores the end of its context, so this worker takes no shards until it returns",
-		"name", w.call.name, "shard", shard)
-	w.end(fmt.Errorf("%w: the work on shard %d does not return", ErrLost, shard))
 }

@@ -376,7 +376,7 @@ func TestLostShardDoesNotRunTwiceInOneWorker(t *testing.T) {
 	inTeam(t, 2, func(m *team) {
 		m.start("slow", func(ctx context.Context, _ int, _ fence.Token) error {
 			<-ctx.Done()
-			time.Sleep(recipes.DefaultTTLSeconds * time.Second) // after the break, but before the worker counts as stuck
+			time.Sleep(recipes.DefaultTTLSeconds * time.Second) // beyond the break
 			return nil
 		})
 		time.Sleep(rebalance)
@@ -429,7 +429,59 @@ func TestOthersTakeTheBrokenShardOfAStuckWorker(t *testing.T) {
 
 		unstick()
 		time.Sleep(2 * rebalance)
-		m.checkPlaces("mail/workers", "healthy holding, stuck holding")
+		m.checkPlaces(lock, "stuck holding")
+	})
+}
+
+// Each run of the crashing worker leaves a registration, to which the plan gives the free shards.
+func TestCrashLoopLeavesNoShardWithoutAnOwner(t *testing.T) {
+	inTeam(t, 12, func(m *team) {
+		workers := m.startMany(4)
+		for run := range 10 {
+			crashing := m.start(fmt.Sprint("crashing", run), untilStopped)
+			time.Sleep(300 * time.Millisecond)
+			crashing.Partition()
+			crashing.stop()
+			if run == 0 {
+				workers[3].stop()
+			}
+			time.Sleep(2 * time.Second)
+		}
+
+		owned := slices.Concat(slices.Collect(maps.Values(m.shares()))...)
+		if len(owned) != m.shards {
+			m.Errorf("during the crash loop, the workers have only the shards %v", m.shares())
+		}
+	})
+}
+
+func TestHangingFunctionCostsOnlyItsShardAfterAnOutage(t *testing.T) {
+	inTeam(t, 3, func(m *team) {
+		unstuck, unstick := context.WithCancel(m.Context())
+		defer unstick()
+		worker := m.start("w", func(ctx context.Context, shard int, token fence.Token) error {
+			if shard == 1 {
+				<-unstuck.Done()
+			}
+			return untilStopped(ctx, shard, token)
+		})
+		time.Sleep(rebalance)
+		m.takeStarts()
+
+		worker.Partition()
+		time.Sleep(2 * recipes.DefaultTTLSeconds * time.Second)
+		worker.Heal()
+		time.Sleep(time.Minute)
+		if started := m.takeStarts(); !slices.Equal(started, []int{0, 2}) {
+			m.Errorf("after the outage, the shards %v have started, want 0 and 2", started)
+		}
+		m.checkPlaces("mail/1", "") // it must not look owned
+
+		unstick()
+		time.Sleep(rebalance)
+		if started := m.takeStarts(); !slices.Equal(started, []int{1}) {
+			m.Errorf("after the function has returned, the shards %v have started, want 1", started)
+		}
 	})
 }
 
