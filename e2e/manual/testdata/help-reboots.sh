@@ -42,7 +42,7 @@ example tls 'new() {'
 sign server ca -addext subjectAltName=IP:127.0.0.1
 (umask 077 && echo $id >/etc/locksmith/tokens)
 steady() { curl -f --cacert ca.pem "$1/v1/steady-state" -H 'fleet-lock-protocol: true' -d '{"client_params": {"id": "z", "group": "'"$2"'"}}'; }
-help 'locksmithctl * serve -listen *' until 'steady http://10.0.0.1:3333 default'
+help 'locksmithctl * serve --listen *' until 'steady http://10.0.0.1:3333 default'
 help 'locksmithctl serve *' until "steady https://zincati:$id@127.0.0.1:3333 workers"
 
 # The FleetLock server stands in for nginx, since it answers /healthz.
@@ -91,5 +91,5 @@ for group in default web; do
 	await "locksmithctl --group $group plan | grep -E 'gone-$group .*(silent|missing)'"
 done
 help 'locksmithctl forget web-3' web-3=gone-default
-help 'locksmithctl -group web forget *' web-3=gone-web
+help 'locksmithctl --group web forget *' web-3=gone-web
 help 'locksmithctl send-need-reboot'
