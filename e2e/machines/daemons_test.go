@@ -73,7 +73,7 @@ func TestSecondDayOfDaemonsThatTheAgentMayNotStart(t *testing.T) {
 	y.setDeadline("3s")
 	y.publish("2", "DEBIAN/postinst", "#!/bin/sh\nsystemctl stop manual delayed report\n")
 	y.sh(y.b, "code=0; "+startUpdate+" --wait || code=$?; test $code = 3")
-	y.wantStatus("delayed.service has failed", "also failing: manual.service")
+	y.wantStatus("delayed.service, manual.service fail: delayed.service has failed")
 	y.sh(y.b, hasVersion("site", 1))
 	y.sh(y.c, hasVersion("site", 1))
 

@@ -406,3 +406,32 @@ func TestOnlyACanaryMustRunItsFailedDaemon(t *testing.T) {
 		w.reported(w.startPrepared(), rollout.Done, "")
 	})
 }
+
+func TestUpdateOfTheCanaryAloneDoesNotMakeItForgetADaemon(t *testing.T) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
+		w.installs(w.startPrepared(), "site 2")
+		w.later(24 * time.Hour)
+		daemon.Fail()
+		w.reported(w.startPrepared(), rollout.Done, "")
+
+		w.becomeCanary()
+		r := w.startPrepared()
+		w.endUpdate("")
+		w.failsInTime(r, web+" had failed before the update")
+	})
+}
+
+func TestRetryExcusesNoDisablingThatTheFailureHasNotNamed(t *testing.T) {
+	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
+		r := w.startPrepared()
+		daemon.Stop()
+		daemon.WantedBy = nil
+		w.endUpdate("exit-code")
+		w.reported(r, rollout.Failed, "the update has failed")
+
+		w.retry(r)
+		w.prepareAfter(time.Minute)
+		w.endUpdate("")
+		w.failsInTime(r, "was disabled during an update")
+	})
+}

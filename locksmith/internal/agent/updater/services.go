@@ -32,7 +32,7 @@ func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, erro
 	return machine.Record(ctx, u.journal.Daemons(), now)
 }
 
-// NoteRetry lets the next update go on without the daemons that the failed one has disabled.
+// NoteRetry lets the next update go on without the disabled daemons that the failure has named.
 func (u *Updater) NoteRetry() {
 	if list := u.journal.Daemons(); len(list) > 0 {
 		list.NoteRetry()
@@ -43,7 +43,7 @@ func (u *Updater) NoteRetry() {
 // rememberDaemons saves which enabled daemons have been part of an update that is over. Each machine does so, because any may
 // be the canary of the next update.
 func (u *Updater) rememberDaemons() {
-	u.journal.SetPackages(journal.Ran, u.journal.Daemons().Enabled())
+	u.journal.SetPackages(journal.Ran, u.journal.Daemons().Enabled(u.journal.Packages(journal.Ran)))
 }
 
 // awaitsUndrain reports whether hooks may keep daemons from running.
@@ -182,17 +182,23 @@ func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
 }
 
 func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error {
-	verdict, err := u.daemons().Judge(ctx, u.journal.Daemons(), since, now)
+	list := u.journal.Daemons()
+	verdict, err := u.daemons().Judge(ctx, list, since, now)
 	if err != nil {
 		return err
 	}
+
 	if failing := verdict.Failing(); len(failing) > 0 {
-		err := errors.New(u.daemons().Explain(ctx, u.journal.Daemons(), failing[0]))
-		if others := failing[1:]; len(others) > 0 { // one of them may be the cause
-			const maxNames = 3
-			err = fmt.Errorf("%w; also failing: %s", err, line.Few(others, ", ", maxNames))
+		if list.NoteReported(failing) {
+			u.saveDaemons(list)
 		}
-		return err
+
+		why := u.daemons().Explain(ctx, list, failing[0])
+		if len(failing) > 1 { // any of them may be the cause; they come first, because the status cuts a long text
+			const maxNames = 4
+			why = line.Few(failing, ", ", maxNames) + " fail: " + why
+		}
+		return errors.New(why)
 	}
 
 	// In the soak, a restart by hand or a habit of restarting is no failure.

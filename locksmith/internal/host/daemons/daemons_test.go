@@ -155,6 +155,10 @@ func TestSituations(t *testing.T) {
 		"disabled": {update: all(stop, disable), want: dead},
 
 		"disabled, and down after the reboot": {update: disable, afterHooks: all(reboot, stop), want: dead},
+		"its target is disabled, and still active": {
+			before: func(n *night) { n.app.WantedBy = []string{n.systemd.Add("app.target").Enable().ID} },
+			update: func(n *night) { n.systemd.Add("app.target").WantedBy = nil }, want: daemons.Verdict{Disabled: app},
+		},
 		"its target was started by hand": {
 			before: func(n *night) { n.app.WantedBy = []string{n.systemd.Add("app.target").ID} }, update: all(reboot, stop, disable), want: left,
 		},
@@ -225,6 +229,12 @@ func newNight(t *testing.T) *night {
 	}
 }
 
+// retry reports the failing daemons, as the checks do, and then retries the update.
+func (n *night) retry(list daemons.List) {
+	list.NoteReported(must.Get(n.Judge(n.Context(), list, installedAt, judgedAt)).Failing())
+	list.NoteRetry()
+}
+
 // drainDB records the daemons, and stops db with a hook.
 func (n *night) drainDB() daemons.List {
 	list := must.Get(n.Record(n.Context(), nil, recordedAt))
@@ -277,7 +287,7 @@ func TestRetryWithADaemonThatTheAgentMayNotStart(t *testing.T) {
 
 			var list daemons.List
 			for _, at := range []time.Time{recordedAt, installedAt} {
-				list.NoteRetry()
+				n.retry(list)
 				list = must.Get(n.Record(t.Context(), list, at))
 				c.handover.take(n)
 				list = must.Get(n.NoteHandover(t.Context(), list, at))
@@ -345,7 +355,7 @@ func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
 				t.Errorf("in the next rollout, %q fail", got)
 			}
 
-			list.NoteRetry()
+			n.retry(list)
 			list = must.Get(n.Record(t.Context(), list, installedAt))
 			if got, runs := failing(), n.app.IsActive(); (len(got) > 0) != runs {
 				t.Errorf("in a retry, %q fail; the daemon runs: %t", got, runs)
@@ -359,7 +369,7 @@ func TestRetryExcusesNoCrashOfADaemonThatRunsDisabled(t *testing.T) {
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	disable(n)
 
-	list.NoteRetry()
+	n.retry(list)
 	list = must.Get(n.Record(t.Context(), list, installedAt))
 	breakApp(n)
 	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
@@ -380,7 +390,7 @@ func TestDaemonThatARetryStartsLosesItsExcuse(t *testing.T) {
 			n := newNight(t)
 			list := must.Get(n.Record(t.Context(), nil, recordedAt))
 			all(breakApp, disable)(n)
-			list.NoteRetry()
+			n.retry(list)
 			list = must.Get(n.Record(t.Context(), list, recordedAt))
 
 			c.install(n)
@@ -407,7 +417,7 @@ func TestDaemonThatIsEnabledAgainLosesItsExcuse(t *testing.T) {
 	n := newNight(t)
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	all(breakApp, disable)(n)
-	list.NoteRetry()
+	n.retry(list)
 	list = must.Get(n.Record(t.Context(), list, installedAt))
 
 	n.app.Enable()
@@ -423,7 +433,7 @@ func TestCanaryNamesItsStoppedDaemonEachNight(t *testing.T) {
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	stop(n)
 	for range 2 {
-		n.Vouched = list.Enabled()
+		n.Vouched = list.Enabled(n.Vouched)
 		list = must.Get(n.Record(t.Context(), nil, recordedAt))
 		if started := must.Get(n.Start(t.Context(), list)); len(started) > 0 {
 			t.Errorf("%q were started", started)
@@ -457,7 +467,7 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
 			c.lastNight.take(n)
-			n.Vouched = must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))).Enabled()
+			n.Vouched = must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))).Enabled(nil)
 			c.since.take(n)
 
 			list := must.Get(n.Record(t.Context(), nil, recordedAt))

@@ -45,7 +45,9 @@ type Daemon struct {
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
 	// somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
 	MayLeave bool `json:"may_leave,omitempty"`
-	// IsRetried says that an operator has retried the update that the daemon has not passed. The next Record acts on that.
+	// WasReported says that the failure of the last update has named the daemon.
+	WasReported bool `json:"reported,omitempty"`
+	// IsRetried says that an operator has retried the update after that. The next Record acts on it.
 	IsRetried bool `json:"retried,omitempty"`
 	// ExcusedAt is when such a retry has set MayLeave.
 	ExcusedAt time.Time `json:"excused_at,omitzero"`
@@ -70,10 +72,11 @@ func (l List) index(name string) int {
 // isEnabled reports whether each boot had to start the daemon when it was recorded.
 func (d *Daemon) isEnabled() bool { return d.StartsAtBoot && !d.MayLeave && !d.IsElected }
 
-// Enabled returns the names of the enabled daemons that count for the update or were only stopped, and that no timer starts.
-func (l List) Enabled() (names []string) {
+// Enabled returns the names of the enabled daemons that have run in this update or an earlier one, and that no timer starts.
+// earlier is what the last call has returned. So an update that passes without a daemon does not make the machine forget it.
+func (l List) Enabled(earlier []string) (names []string) {
 	for _, d := range l {
-		if d.isEnabled() && (!d.IsBroken || d.WasStopped) && !d.IsJob {
+		if d.isEnabled() && !d.IsJob && (!d.IsBroken || slices.Contains(earlier, d.Name)) {
 			names = append(names, d.Name)
 		}
 	}
@@ -88,11 +91,21 @@ func (l List) HasFailed() bool {
 // Has reports whether a service is on the list.
 func (l List) Has(name string) bool { return l.index(name) >= 0 }
 
-// NoteRetry notes that an operator has asked to repeat the update, and so accepts what it has disabled. The repetition may
-// belong to a later rollout.
+// NoteReported notes that an operator is told of these failing daemons. It reports whether that has changed the list.
+func (l List) NoteReported(names []string) (hasChanged bool) {
+	for i := range l {
+		if !l[i].WasReported && slices.Contains(names, l[i].Name) {
+			l[i].WasReported, hasChanged = true, true
+		}
+	}
+	return hasChanged
+}
+
+// NoteRetry notes that an operator has asked to repeat the update. That accepts the disabling only of the daemons that were reported,
+// because the update may have failed for another reason first. The repetition may belong to a later rollout.
 func (l List) NoteRetry() {
 	for i := range l {
-		l[i].IsRetried = true
+		l[i].IsRetried = l[i].WasReported
 	}
 }
 
@@ -103,7 +116,7 @@ type Machine struct {
 	BootID     string
 	// IsDrained says that the hooks before an update have run, and those after it have not.
 	IsDrained bool
-	// Vouched names the daemons that ran in the last update of a canary. While such a daemon is enabled, it counts even if it has
+	// Vouched names the daemons that ran in earlier updates of a canary. While such a daemon is enabled, it counts even if it has
 	// failed since. Otherwise the canary would vouch for a version that does not run on it.
 	Vouched []string
 	// InstalledNothing says that the update has changed no package. A start would then only hide why a daemon had failed.
@@ -117,7 +130,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		return nil, err
 	}
 	for i := range list {
-		list[i].StartedIn = ""
+		list[i].StartedIn, list[i].WasReported = "", false
 
 		// Nobody can disable a daemon that was never enabled. So another update is how an operator goes on without it.
 		list[i].MayEnd, list[i].RestartedIn = true, ""

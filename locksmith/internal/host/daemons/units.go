@@ -103,9 +103,11 @@ func (m Machine) startsAtBoot(ctx context.Context, service *systemd.Unit) (bool,
 
 // isEnabled reports whether each boot starts a service. Unlike startsAtBoot, that does not depend on what has happened in this one.
 func (m Machine) isEnabled(ctx context.Context, service *systemd.Unit) (bool, error) {
-	return m.reaches(ctx, service, starters, func(c *systemd.Unit) bool {
-		return c.ID == "multi-user.target" || c.ID == "graphical.target"
-	})
+	return m.reaches(ctx, service, starters, isDefaultTarget)
+}
+
+func isDefaultTarget(c *systemd.Unit) bool {
+	return c.ID == "multi-user.target" || c.ID == "graphical.target"
 }
 
 // isDisabled reports whether a daemon that was enabled still has its unit, and no boot starts it anymore.
@@ -122,7 +124,10 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 		return d.isUnlinked(c), nil
 	}
 
-	startsAtBoot, err := m.startsAtBoot(ctx, c)
+	// Any other target may be active only in this boot.
+	startsAtBoot, err := m.reaches(ctx, c, starters, func(c *systemd.Unit) bool {
+		return isDefaultTarget(c) || strings.HasSuffix(c.ID, ".device")
+	})
 	return !startsAtBoot, err
 }
 

@@ -44,6 +44,7 @@ func (w *worker) installAndJudge(ctx context.Context) error {
 	}
 
 	failing, err := w.awaitDaemons(ctx, list)
+	list.NoteReported(failing)
 	w.warn("cannot note the services for the next update", saveDaemons(list))
 	if err != nil {
 		return err
