@@ -44,6 +44,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -95,10 +96,7 @@ func (l Locker) Share(
 
 	ctx, stop := join(ctx, client.Ctx())
 	defer stop()
-	call := &shareCall{Locker: l, name: name, shards: shards, work: f, stop: stop}
-	for range shards {
-		call.working = append(call.working, make(chan struct{}, 1))
-	}
+	call := &shareCall{Locker: l, name: name, shards: shards, work: f, stop: stop, running: make([]atomic.Pointer[shardWork], shards)}
 
 	options := lockerSessionOptions(cmp.Or(l.TTLSeconds, DefaultTTLSeconds))
 	options.Identity = l.Identity
@@ -153,9 +151,9 @@ type shareCall struct {
 	work   func(context.Context, int, fence.Token) error
 	stop   context.CancelFunc // ends the call
 
-	session     *Session        // the latest; owned by the caller's goroutine
-	working     []chan struct{} // by shard: has a value while the function runs
-	formerTasks sync.WaitGroup  // those of workers that have ended
+	session     *Session                    // the latest; owned by the caller's goroutine
+	running     []atomic.Pointer[shardWork] // by shard; nil unless the function runs
+	formerTasks sync.WaitGroup              // those of workers that have ended
 
 	mu        sync.Mutex // guards the rest while goroutines of shards run
 	hasResult bool
@@ -167,11 +165,22 @@ func (c *shareCall) ttl() time.Duration {
 	return time.Duration(cmp.Or(c.TTLSeconds, DefaultTTLSeconds)) * time.Second
 }
 
-// awaitReturn waits until the function does not run for a shard. It returns false if ctx ends first.
-func (c *shareCall) awaitReturn(ctx context.Context, shard int) bool {
+// shardWork is one call of the function.
+type shardWork struct {
+	hold     *Hold
+	returned <-chan struct{}
+}
+
+// awaitLostWork waits for a function that still works on a shard whose lock it has lost. Until then the worker must not ask for
+// that lock, or it would keep the shard from those that can work on it. It returns false if ctx ends first.
+func (c *shareCall) awaitLostWork(ctx context.Context, shard int) bool {
+	work := c.running[shard].Load()
+	if work == nil || work.hold.Valid() == nil {
+		return true
+	}
+
 	select {
-	case c.working[shard] <- struct{}{}:
-		<-c.working[shard]
+	case <-work.returned:
 		return true
 	case <-ctx.Done():
 		return false

@@ -191,7 +191,7 @@ func (w *shareWorker) obey(ctx context.Context, shard int, order shardOrder) {
 func (w *shareWorker) own(ctx, wanted context.Context, shard int) {
 	name := strconv.Itoa(shard)
 
-	for {
+	for w.call.awaitLostWork(wanted, shard) {
 		events := &caller{Locker: w.call.Locker, target: target{lockKind, w.call.name + "/" + name}, began: time.Now()}
 		mutex := w.newLock(name, w.registration.Guard(), events.notifyWaiting) // rule 2 in share.go
 		hold, err := mutex.Lock(wanted)
@@ -208,7 +208,7 @@ func (w *shareWorker) own(ctx, wanted context.Context, shard int) {
 			w.call.finish(explainDenial(err, w.call.name))
 		}
 
-		if !w.call.awaitReturn(wanted, shard) || !retry.Sleep(wanted, restartDelay) {
+		if !retry.Sleep(wanted, restartDelay) {
 			return
 		}
 	}
@@ -232,29 +232,23 @@ func (w *shareWorker) work(ctx, wanted context.Context, shard int, hold *Hold, e
 	awaitLastEvent = events.notifyHolding(hold)
 
 	result = hold.call(wanted, carryToken(func(held context.Context, _ *Hold) error {
-		select {
-		case w.call.working[shard] <- struct{}{}:
-			defer func() { <-w.call.working[shard] }()
-		default: // The function of a hold that was lost still runs. The release lets another worker adopt the shard.
+		working, returned := context.WithCancel(context.Background())
+		defer returned()
+
+		// The worker may have waited behind its own hold, which was then lost while its function still runs.
+		if !w.call.running[shard].CompareAndSwap(nil, &shardWork{hold: hold, returned: working.Done()}) {
 			return nil
 		}
+		defer w.call.running[shard].Store(nil)
+		defer context.AfterFunc(hold.Context(), func() { w.logIfStuck(working, shard) })()
 
-		err := w.callFunction(held, shard, hold)
+		if err := errors.Join(held.Err(), hold.Valid()); err != nil {
+			return err
+		}
+		err := w.call.work(held, shard, hold.Token())
 		wasStopped = held.Err() != nil
 		return err
 	}))
-}
-
-// callFunction calls the function of Share, unless the hold has ended.
-func (w *shareWorker) callFunction(held context.Context, shard int, hold *Hold) error {
-	if err := errors.Join(held.Err(), hold.Valid()); err != nil {
-		return err
-	}
-
-	working, returned := context.WithCancel(context.Background())
-	defer returned()
-	defer context.AfterFunc(hold.Context(), func() { w.logIfStuck(working, shard) })()
-	return w.call.work(held, shard, hold.Token())
 }
 
 // logIfStuck logs a function that is still working a TTL after it has lost its lock. No waiter shows such a function.

@@ -427,6 +427,17 @@ func TestOthersTakeTheBrokenShardOfAStuckWorker(t *testing.T) {
 		time.Sleep(recipes.DefaultTTLSeconds*time.Second + rebalance)
 		m.checkEven(1)
 
+		// It does not ask for that shard when it joins again, either.
+		m.takeStarts()
+		client.Partition()
+		time.Sleep(3 * recipes.DefaultTTLSeconds * time.Second)
+		client.Heal()
+		time.Sleep(time.Minute)
+		m.checkPlaces("mail/workers", "healthy holding, stuck holding")
+		if started := m.takeStarts(); len(started) > 0 {
+			m.Errorf("the shards %v have started again", started)
+		}
+
 		unstick()
 		time.Sleep(2 * rebalance)
 		m.checkPlaces(lock, "stuck holding")
@@ -589,7 +600,12 @@ func TestShareReportsEachShardAsALock(t *testing.T) {
 			events = append(events, fmt.Sprint(e.Kind, " ", e.Name, " ", e.State))
 		})}
 		outsider := newUser(m.T, m.server, 60).lock(m.T, "mail/0")
-		time.AfterFunc(rebalance, func() { testenv.Must(m, outsider.Unlock(m.Context())) })
+		var unlocking sync.WaitGroup
+		defer unlocking.Wait() // Share may end before the outsider has its answer
+		unlocking.Go(func() {
+			time.Sleep(rebalance)
+			testenv.Must(m, outsider.Unlock(m.Context()))
+		})
 
 		testenv.Must(m, locker.Share(m.Context(), m.admin.Client, "mail", 1, func(ctx context.Context, _ int, token fence.Token) error {
 			carried, _ := fence.FromContext(ctx)
