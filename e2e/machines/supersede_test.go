@@ -120,6 +120,6 @@ func (s secondRestarts) hangUp() {
 
 // closeOutput is the end of an ssh session without a terminal. The restart goes on to its end.
 func (s secondRestarts) closeOutput() {
-	s.shell.sh(s.a, "locksmithctl restart x 2>&1 | grep -q restarts")
+	s.shell.sh(s.a, "locksmithctl restart x 2>&1 | grep -q Restarting")
 	s.awaitFree()
 }

@@ -70,14 +70,18 @@ func (u *Update) Phase() UpdatePhase {
 	return UpdateInstalled
 }
 
-// maxFailure leaves room for the names of packages in a notification.
-const maxFailure = 200 // bytes
+// These limit the parts of a failure, in bytes. The first must hold the names of some daemons, and the whole advice for one.
+// They leave room for the names of packages in a notification.
+const (
+	maxFailure = 400
+	maxCause   = 200
+)
 
 // WhyFailed returns Failure as a reason, and names the packages.
 func (u *Update) WhyFailed() reason.List {
 	why := reason.List{{Code: reason.UpdateFailed, Subject: u.Unit, Detail: line.Of(u.Failure, maxFailure)}}
 	if u.Cause != "" {
-		why = append(why, reason.New(reason.Other, line.Of(u.Cause, maxFailure)))
+		why = append(why, reason.New(reason.Other, line.Of(u.Cause, maxCause)))
 	}
 	if u.Installed != "" {
 		why = append(why, reason.New(reason.Other, "its packages are "+u.Installed))

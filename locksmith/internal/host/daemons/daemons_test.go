@@ -413,6 +413,38 @@ func TestDaemonWhoseLinkedFileIsRemovedHasLeft(t *testing.T) {
 	}
 }
 
+func TestDaemonThatIsLinkedThroughAVersionedFolderHasNotLeft(t *testing.T) {
+	n := newNight(t)
+	current := filepath.Join(t.TempDir(), "app")
+	install := func() (folder string) {
+		folder = t.TempDir()
+		must.Succeed(os.WriteFile(filepath.Join(folder, n.app.ID), nil, 0o600))
+		must.Succeed(os.RemoveAll(current))
+		must.Succeed(os.Symlink(folder, current))
+		return folder
+	}
+	first := install()
+	n.app.File = filepath.Join(t.TempDir(), n.app.ID)
+	must.Succeed(os.Symlink(filepath.Join(current, n.app.ID), n.app.File))
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+
+	unlink(n)
+	must.Succeed(os.RemoveAll(first))
+	install()
+	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
+		t.Errorf("the verdict is %+v, want a dead app", got)
+	}
+}
+
+func TestReportNamesADaemonWhoseCrashesDoNotCount(t *testing.T) {
+	n := newNight(t)
+	crashed(n)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	if got := n.Warnings(t.Context(), list, judgedAt); len(got) != 1 || !strings.HasSuffix(got[0], "do not stop it: app.service") {
+		t.Errorf("the warnings are %q", got)
+	}
+}
+
 func TestDaemonThatIsEnabledAgainLosesItsExcuse(t *testing.T) {
 	n := newNight(t)
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
@@ -459,6 +491,7 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		"has failed":        {since: breakApp, counts: true},
 		"keeps crashing":    {since: func(n *night) { n.app.Restart(systemdtest.Signal, recordedAt) }, counts: true},
 		"was stopped":       {since: stop},
+		"dependency failed": {lastNight: requireLoader, since: all(stop, failLoader), counts: true},
 		"failed, disabled":  {since: all(breakApp, disable)},
 		"had failed before": {lastNight: breakApp},
 		"was not enabled":   {lastNight: disable, since: all(breakApp, func(n *night) { n.app.Enable() })},

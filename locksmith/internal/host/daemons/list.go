@@ -3,7 +3,6 @@ package daemons
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -35,7 +34,7 @@ type Daemon struct {
 	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
 	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
 	IsJob        bool `json:"job,omitempty"`     // it has a timer
-	// File is its unit file, without links. It is empty if that is unknown.
+	// File is its unit file or, if that is a link, the path by which it was enabled. It is empty if that is unknown.
 	File string `json:"file,omitempty"`
 
 	// HadFailed says that it had failed or was crashing, and counts all the same: see [Machine.Vouched].
@@ -191,8 +190,8 @@ func (m Machine) acceptDisabling(ctx context.Context, d *Daemon, now time.Time) 
 	return nil
 }
 
-// addStopped adds the daemons of Vouched that are enabled, and have ended without a failure. Nothing tells whether an operator has
-// stopped such a daemon, so it is neither started nor judged. The report names it.
+// addStopped adds the daemons of Vouched that are enabled, and are down without a failure of their own. One whose dependency has
+// failed counts as failed. Nothing tells whether an operator has stopped any other, so it is only named in the report.
 func (m Machine) addStopped(ctx context.Context, list List, now time.Time) (List, error) {
 	for _, name := range m.Vouched {
 		c, err := m.read(ctx, name)
@@ -207,9 +206,18 @@ func (m Machine) addStopped(ctx context.Context, list List, now time.Time) (List
 		if err != nil {
 			return nil, err
 		}
-		if isEnabled {
-			list = append(list, Daemon{Name: name, RecordedAt: now.UTC(), BootID: m.BootID, StartsAtBoot: true, IsBroken: true, WasStopped: true})
+		if !isEnabled {
+			continue
 		}
+
+		hasFailed, err := m.lacksRequirement(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, Daemon{
+			Name: name, RecordedAt: now.UTC(), BootID: m.BootID, StartsAtBoot: true, File: linkedFile(c.File),
+			HadFailed: hasFailed, IsBroken: !hasFailed, WasStopped: !hasFailed,
+		})
 	}
 	return list, nil
 }
@@ -266,14 +274,10 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 			return err
 		}
 
-		var file string
-		if c.File != "" {
-			file, _ = filepath.EvalSymlinks(c.File) // it is empty if the file is gone already
-		}
 		visit(Daemon{
 			Name: name, RecordedAt: now.UTC(), BootID: m.BootID,
 			StartsAtBoot: startsAtBoot, MayLeave: startsAtBoot && !isEnabled, IsElected: isGated(c), IsJob: c.IsJob(),
-			File: file,
+			File: linkedFile(c.File),
 		}, c)
 	}
 	return nil

@@ -16,7 +16,8 @@ func (m Machine) Explain(ctx context.Context, list List, name string) string {
 	advice := "restart, mask or remove it"
 	switch {
 	case isDisabled:
-		return name + " was disabled during an update; enable it or, if that is meant, stop it here, disable and stop it on the remaining machines, and retry"
+		return name + " was disabled during an update; enable it again, or its socket, target or linked unit file. " +
+			"If that is meant, stop it here, disable and stop it on the remaining machines, and retry"
 	case d.HadFailed:
 		return fmt.Sprintf("%s had failed before the update and still fails, but a canary must run it (journalctl -u %[1]s); %s", name, advice)
 	case d.IsStranded:
@@ -37,8 +38,11 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 		warnings = append(warnings, "services have ended with the update, and stay down because they are removed, masked or not enabled: "+strings.Join(verdict.Left, ", "))
 	}
 
-	var stopped []string
+	var stopped, flaky []string
 	for _, d := range list {
+		if d.IsFlaky && !d.IsBroken {
+			flaky = append(flaky, d.Name)
+		}
 		if !d.WasStopped {
 			continue
 		}
@@ -48,6 +52,10 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 	}
 	if len(stopped) > 0 {
 		warnings = append(warnings, "enabled services are stopped on this canary, and have not tried the update: "+strings.Join(stopped, ", "))
+	}
+	if len(flaky) > 0 {
+		warnings = append(warnings, "services had crashed in the hour before the update, so their crashes in a soak do not stop it: "+
+			strings.Join(flaky, ", "))
 	}
 
 	failed, err := m.Systemd.FailedUnits(ctx)

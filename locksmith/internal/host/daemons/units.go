@@ -142,8 +142,21 @@ func (d *Daemon) isUnlinked(c *systemd.Unit) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// startsOnDemand reports whether something can still start a service that is down, and nothing that it requires has failed.
-func (m Machine) startsOnDemand(ctx context.Context, service *systemd.Unit) (bool, error) {
+// linkedFile returns the path to which a unit file links, or else that of the file. Further links stay, because an upgrade
+// can change one such as /opt/app, and remove the folder behind it.
+func linkedFile(path string) string {
+	target, err := os.Readlink(path)
+	switch {
+	case err != nil:
+		return path
+	case filepath.IsAbs(target):
+		return target
+	}
+	return filepath.Join(filepath.Dir(path), target)
+}
+
+// lacksRequirement reports whether something that a service requires has failed or is missing.
+func (m Machine) lacksRequirement(ctx context.Context, service *systemd.Unit) (bool, error) {
 	requirements := func(c *systemd.Unit) []string {
 		if c.IsActive() { // it needs no start
 			return nil
@@ -151,10 +164,14 @@ func (m Machine) startsOnDemand(ctx context.Context, service *systemd.Unit) (boo
 		return slices.Concat(c.Requires, c.BindsTo)
 	}
 
-	isBlocked, err := m.reaches(ctx, service, requirements, func(c *systemd.Unit) bool {
+	return m.reaches(ctx, service, requirements, func(c *systemd.Unit) bool {
 		return c.HasFailed() || (c.IsDown() && !c.Load.IsLoaded())
 	})
-	if err != nil || isBlocked {
+}
+
+// startsOnDemand reports whether something can still start a service that is down, and nothing that it requires has failed.
+func (m Machine) startsOnDemand(ctx context.Context, service *systemd.Unit) (bool, error) {
+	if isBlocked, err := m.lacksRequirement(ctx, service); err != nil || isBlocked {
 		return false, err
 	}
 	if service.BusName != "" || service.StopsWhenUnneeded {

@@ -63,7 +63,7 @@ const (
 	maxCodes    = 3 // of one problem
 	maxCode     = 30
 	maxName     = 100
-	maxWhy      = 400
+	maxWhy      = 600
 	maxLine     = 700
 	maxText     = 3500
 )
