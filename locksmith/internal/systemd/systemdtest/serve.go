@@ -61,6 +61,9 @@ func (*server) ListUnitsByPatterns(_, _ []string) ([]sddbus.UnitStatus, *dbus.Er
 // ListUnitsFiltered lists no units, because none fails without the update failing too.
 func (*server) ListUnitsFiltered([]string) ([]sddbus.UnitStatus, *dbus.Error) { return nil, nil }
 
+// Reload has nothing to read, because the units have no files.
+func (*server) Reload() *dbus.Error { return nil }
+
 func (s *server) StartUnit(name, _ string) (dbus.ObjectPath, *dbus.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
