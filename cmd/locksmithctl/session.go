@@ -230,14 +230,15 @@ func (s *session) explain(doing string, err error) error {
 			text, hint = cause, "To move an open cluster, "+diagnose.FirstStepOfMove+".\nUntil then, name endpoints that begin with http://, and neither a secret nor credentials."
 			break
 		}
-		text = fmt.Sprintf("no answer from %s within %v: %v", strings.Join(s.client.Endpoints, ", "), human.Duration(s.client.Timeout), err)
+		noAnswer := fmt.Sprintf("no answer from %s within %v", strings.Join(s.client.Endpoints, ", "), human.Duration(s.client.Timeout))
+		text = noAnswer + ": " + err.Error()
 		hint = "Check that a majority of the store's members is running, or allow more time with --timeout."
 		if s.client.Credentials != "" { // etcd's client logs in again and again
 			hint += " Credentials also need users to be on: run 'coordctl auth status' on a member."
 		}
 		if secure, err := s.client.TLS(); err == nil {
 			if answering, problems := diagnose.ProbeAll(context.Background(), s.client.Endpoints, secure); len(answering) == 0 {
-				hint = problems + ". Check --endpoint."
+				text, hint = noAnswer, problems+". Check --endpoint." // the problems say more than the error
 			}
 		}
 	default:

@@ -57,7 +57,7 @@ func headline(report *health.Report) string {
 	state := strings.ToUpper(string(report.State))
 	switch n := len(report.Distinct()); {
 	case n == 1 && report.Problems[0].Code == health.WaitsForCluster: // everybody who starts a cluster sees this
-		return "NOT READY: the cluster does not serve yet"
+		return "NOT READY: the members are still waiting for each other, or for you"
 	case n == 1:
 		return state + ": 1 problem"
 	case n > 1:

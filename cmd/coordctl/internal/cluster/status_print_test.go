@@ -44,3 +44,16 @@ func TestStatusOfALargeOutageStaysShort(t *testing.T) {
 		t.Error("--all lacks the command for the last machine")
 	}
 }
+
+func TestClusterThatFormsIsNotReady(t *testing.T) {
+	forms := health.Problem{Code: health.WaitsForCluster, Severity: health.Critical, Summary: "The cluster does not serve yet."}
+	report := &health.Report{State: health.Critical, Problems: []health.Problem{forms}}
+	if got := printStatus(t, report, false); !strings.HasPrefix(got, "NOT READY: ") {
+		t.Errorf("the status is:\n%s", got)
+	}
+
+	report.Problems = append(report.Problems, health.Problem{Code: health.OtherCluster, Severity: health.Critical})
+	if got := printStatus(t, report, false); !strings.HasPrefix(got, "CRITICAL: 2 problems") {
+		t.Errorf("with another problem, the status is:\n%s", got)
+	}
+}
