@@ -253,6 +253,7 @@ func TestRestartOutlastsReexecs(t *testing.T) {
 	r := newRestarts(t, 1)
 	m := r.Machines[0]
 	m.WriteFile("/etc/locksmith/restart-x.env", "LOCKSMITHCTL_STABLE_FOR=10s\n")
+	execute(t, m, "sh", "-c", "rm /etc/systemd/system/lock-restart@.service.d/short.conf; systemctl daemon-reload") // the shipped timeout
 	execute(t, m, "systemctl", "start", "--no-block", lockRestart)
 	execute(t, m, "sh", "-c", "for i in $(seq 20); do systemctl daemon-reexec; sleep 0.2; done")
 

@@ -29,7 +29,7 @@ func (r *rollout) testSettings(m *machines.Machine) {
 	execute(r.T, m, "systemctl", "reload", "locksmithd")
 	says("Read-only file system", "locksmithd check")
 	says("Group db:", "locksmithctl plan")
-	says("give your own -credentials", "!", asNobody, "locksmithctl plan")
+	says("give your own --credentials", "!", asNobody, "locksmithctl plan")
 	execute(r.T, m, "chown", "65534", "/etc/locksmith/credentials/password")
 	says("Group db:", asNobody, "locksmithctl plan")
 	execute(r.T, m, "chown", "0", "/etc/locksmith/credentials/password")
