@@ -394,7 +394,7 @@ func TestCanaryStartsItsFailedDaemonAfterAnInstallation(t *testing.T) {
 		w.started(web)
 
 		daemon.Fail()
-		w.failsInTime(r, web)
+		w.failsInTime(r, web+" has failed since the update")
 	})
 }
 

@@ -483,6 +483,18 @@ func TestCanaryNamesItsStoppedDaemonEachNight(t *testing.T) {
 	}
 }
 
+func TestCanaryStartsADaemonWhoseDependencyHadFailed(t *testing.T) {
+	n := newNight(t)
+	n.Vouched = []string{n.app.ID}
+	all(requireLoader, stop, failLoader)(n)
+
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	list = must.Get(n.NoteHandover(t.Context(), list, recordedAt))
+	if started := must.Get(n.Start(t.Context(), list)); !slices.Equal(started, []string{n.app.ID}) {
+		t.Errorf("%q were started, want app", started)
+	}
+}
+
 func TestWhatACanaryMustRun(t *testing.T) {
 	for name, c := range map[string]struct {
 		lastNight, since step

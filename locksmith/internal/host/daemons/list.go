@@ -296,7 +296,7 @@ func (m Machine) NoteHandover(ctx context.Context, list List, recordedAt time.Ti
 		state := c.State()
 		if d.RecordedAt.Equal(recordedAt) && (state == systemd.Stopped || state == systemd.Failed) {
 			d.IsDrained = false
-			d.IsStranded = state == systemd.Stopped // a client that has failed may work with the next leader
+			d.IsStranded = state == systemd.Stopped && !d.HadFailed // a client that has failed may work with the next leader
 		}
 
 		if d.IsStranded {
