@@ -32,7 +32,7 @@ func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, erro
 	return machine.Record(ctx, u.journal.Daemons(), now)
 }
 
-// NoteRetry lets the next update go on without the disabled daemons that the failure has named.
+// NoteRetry lets the next update go on without the daemons that an operator knows to be disabled.
 func (u *Updater) NoteRetry() {
 	if list := u.journal.Daemons(); len(list) > 0 {
 		list.NoteRetry()
@@ -187,12 +187,11 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 	if err != nil {
 		return err
 	}
+	if list.NoteJudged() {
+		u.saveDaemons(list)
+	}
 
 	if failing := verdict.Failing(); len(failing) > 0 {
-		if list.NoteReported(failing) {
-			u.saveDaemons(list)
-		}
-
 		why := u.daemons().Explain(ctx, list, failing[0])
 		if len(failing) > 1 { // any of them may be the cause; they come first, because the status cuts a long text
 			const maxNames = 4

@@ -229,9 +229,9 @@ func newNight(t *testing.T) *night {
 	}
 }
 
-// retry reports the failing daemons, as the checks do, and then retries the update.
-func (n *night) retry(list daemons.List) {
-	list.NoteReported(must.Get(n.Judge(n.Context(), list, installedAt, judgedAt)).Failing())
+// retry follows checks that have reported the failing daemons.
+func retry(list daemons.List) {
+	list.NoteJudged()
 	list.NoteRetry()
 }
 
@@ -287,7 +287,7 @@ func TestRetryWithADaemonThatTheAgentMayNotStart(t *testing.T) {
 
 			var list daemons.List
 			for _, at := range []time.Time{recordedAt, installedAt} {
-				n.retry(list)
+				retry(list)
 				list = must.Get(n.Record(t.Context(), list, at))
 				c.handover.take(n)
 				list = must.Get(n.NoteHandover(t.Context(), list, at))
@@ -355,7 +355,7 @@ func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
 				t.Errorf("in the next rollout, %q fail", got)
 			}
 
-			n.retry(list)
+			retry(list)
 			list = must.Get(n.Record(t.Context(), list, installedAt))
 			if got, runs := failing(), n.app.IsActive(); (len(got) > 0) != runs {
 				t.Errorf("in a retry, %q fail; the daemon runs: %t", got, runs)
@@ -369,7 +369,7 @@ func TestRetryExcusesNoCrashOfADaemonThatRunsDisabled(t *testing.T) {
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	disable(n)
 
-	n.retry(list)
+	retry(list)
 	list = must.Get(n.Record(t.Context(), list, installedAt))
 	breakApp(n)
 	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
@@ -390,7 +390,7 @@ func TestDaemonThatARetryStartsLosesItsExcuse(t *testing.T) {
 			n := newNight(t)
 			list := must.Get(n.Record(t.Context(), nil, recordedAt))
 			all(breakApp, disable)(n)
-			n.retry(list)
+			retry(list)
 			list = must.Get(n.Record(t.Context(), list, recordedAt))
 
 			c.install(n)
@@ -449,7 +449,7 @@ func TestDaemonThatIsEnabledAgainLosesItsExcuse(t *testing.T) {
 	n := newNight(t)
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	all(breakApp, disable)(n)
-	n.retry(list)
+	retry(list)
 	list = must.Get(n.Record(t.Context(), list, installedAt))
 
 	n.app.Enable()

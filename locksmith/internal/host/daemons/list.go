@@ -44,8 +44,8 @@ type Daemon struct {
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
 	// somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
 	MayLeave bool `json:"may_leave,omitempty"`
-	// WasReported says that the failure of the last update has named the daemon.
-	WasReported bool `json:"reported,omitempty"`
+	// WasJudged says that the checks have looked at the daemon since the last installation, and have reported it if it was disabled.
+	WasJudged bool `json:"judged,omitempty"`
 	// IsRetried says that an operator has retried the update after that. The next Record acts on it.
 	IsRetried bool `json:"retried,omitempty"`
 	// ExcusedAt is when such a retry has set MayLeave.
@@ -90,21 +90,20 @@ func (l List) HasFailed() bool {
 // Has reports whether a service is on the list.
 func (l List) Has(name string) bool { return l.index(name) >= 0 }
 
-// NoteReported notes that an operator is told of these failing daemons. It reports whether that has changed the list.
-func (l List) NoteReported(names []string) (hasChanged bool) {
+// NoteJudged notes that an operator is told of the daemons that fail after the installation. It reports whether the list has changed.
+func (l List) NoteJudged() (hasChanged bool) {
 	for i := range l {
-		if !l[i].WasReported && slices.Contains(names, l[i].Name) {
-			l[i].WasReported, hasChanged = true, true
-		}
+		hasChanged = hasChanged || !l[i].WasJudged
+		l[i].WasJudged = true
 	}
 	return hasChanged
 }
 
-// NoteRetry notes that an operator has asked to repeat the update. That accepts the disabling only of the daemons that were reported,
-// because the update may have failed for another reason first. The repetition may belong to a later rollout.
+// NoteRetry notes that an operator has asked to repeat the update, and so accepts what is disabled. That does not hold if the update
+// has failed before its daemons were judged, because nobody has heard of them then. The repetition may belong to a later rollout.
 func (l List) NoteRetry() {
 	for i := range l {
-		l[i].IsRetried = l[i].WasReported
+		l[i].IsRetried = l[i].WasJudged
 	}
 }
 
@@ -129,7 +128,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		return nil, err
 	}
 	for i := range list {
-		list[i].StartedIn, list[i].WasReported = "", false
+		list[i].StartedIn, list[i].WasJudged = "", false
 
 		// Nobody can disable a daemon that was never enabled. So another update is how an operator goes on without it.
 		list[i].MayEnd, list[i].RestartedIn = true, ""

@@ -44,7 +44,9 @@ func (w *worker) installAndJudge(ctx context.Context) error {
 	}
 
 	failing, err := w.awaitDaemons(ctx, list)
-	list.NoteReported(failing)
+	if err == nil {
+		list.NoteJudged()
+	}
 	w.warn("cannot note the services for the next update", saveDaemons(list))
 	if err != nil {
 		return err
