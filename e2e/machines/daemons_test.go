@@ -97,8 +97,10 @@ func TestSecondDayOfAnElectedServiceOnTheCanary(t *testing.T) {
 
 	publish(2, "exec sleep infinity")
 	y.writeUnits(map[string]string{"scheduler": "[Service]\nExecStart=/opt/scheduler\n"})
-	y.onAll("dpkg --install " + repository + "/site_2.deb; " +
-		"coordctl credentials new scheduler-$(hostname) --lock-prefix scheduler/ --dir /etc/locksmith/services/scheduler")
+	y.onAll("dpkg --install " + repository + "/site_2.deb")
+	for _, m := range y.Machines { // in turn, because the first one turns users on, which ends the calls of the others
+		y.sh(m, "coordctl credentials new scheduler-$(hostname) --lock-prefix scheduler/ --dir /etc/locksmith/services/scheduler")
+	}
 	y.sh(y.b, "systemctl enable --now lock-leader@scheduler")
 	y.await(y.b, leads("b"))
 	y.onAll("systemctl enable --now lock-leader@scheduler")
