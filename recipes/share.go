@@ -62,7 +62,7 @@ const maxShards = 1024
 //
 // Share calls f on a goroutine of its own for each shard that the caller gets. Shard 7 of "mail" is the lock "mail/7", and f
 // holds it as with [WithLock]. The context of f ends with ctx, when the lock is lost, and when another worker is to get the
-// shard. f must then return, and its result is ignored. The lock is released after f has returned, never before. Within one
+// shard. f must then return, and its result is ignored. While the lock is held, it is released only after f has returned. Within one
 // call of Share, f never runs twice at a time for the same shard. If f has not returned one TTL after its lock was lost,
 // Share logs an error, and leaves that shard to the other workers until f returns.
 //

@@ -64,8 +64,8 @@ func (w *shareWorker) run(ctx context.Context) (err error) {
 	return context.Cause(running)
 }
 
-// awaitTasks waits for the functions, because closing the session releases their locks. One TTL after the session was lost,
-// those locks protect nothing any more, so a function that hangs no longer keeps the worker from the other shards.
+// awaitTasks waits for the functions, because closing the session releases their locks. If the session is lost, so are the
+// locks. It then waits for at most one TTL, so that a function that hangs costs only its own shard.
 func (w *shareWorker) awaitTasks() {
 	working, returned := context.WithCancel(context.Background())
 	w.call.formerTasks.Go(func() {

@@ -168,7 +168,7 @@ func testForward(t *testing.T, program, folder string) {
 	}
 	await(t, "both campaign", func() bool { return contenders(t, recipes.NewElection(newSession(t, folder), "web", nil).Places) == 2 })
 
-	// The store names the first address until the TTL has passed, but the process there no longer leads.
+	// The store names the first address until the TTL has passed, but the new process there is a follower.
 	testenv.Must(t, first.cmd.Process.Kill())
 	_ = first.cmd.Wait()
 	restarted, _ := serve(firstAddress)
