@@ -58,6 +58,23 @@ func TestSecondDayOfDaemonsWithoutChecks(t *testing.T) {
 	y.onAll(hasVersion("site", 4) + "; systemctl is-active app")
 }
 
+// TestSecondDayOfAnIdleDaemon has a daemon that nobody has called yet, and a package that disables its socket.
+func TestSecondDayOfAnIdleDaemon(t *testing.T) {
+	y := patchYear{newPatchNight(t)}
+	y.writeUnits(map[string]string{"idle": "[Service]\nExecStart=/bin/sleep infinity\n"})
+	for _, m := range y.Machines {
+		m.WriteFile("/etc/systemd/system/idle.socket", "[Socket]\nListenStream=/run/idle.sock\n[Install]\nWantedBy=sockets.target\n")
+	}
+	y.onAll("systemctl enable --now idle.socket")
+
+	y.setDeadline("3s")
+	y.publish("2", "DEBIAN/postinst", "#!/bin/sh\nsystemctl disable --now idle.socket\n")
+	y.sh(y.b, "code=0; "+startUpdate+" --wait || code=$?; test $code = 3")
+	y.wantStatus("idle.socket was disabled during an update")
+	y.sh(y.b, "systemctl is-active idle.socket")
+	y.sh(y.c, "systemctl is-active idle.socket")
+}
+
 // TestSecondDayOfDaemonsThatTheAgentMayNotStart has a daemon that is not enabled, and one that a timer starts once after the boot.
 func TestSecondDayOfDaemonsThatTheAgentMayNotStart(t *testing.T) {
 	y := patchYear{newPatchNight(t)}

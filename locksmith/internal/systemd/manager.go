@@ -52,6 +52,11 @@ func (Manager) StartedServices(ctx context.Context) ([]string, error) {
 	return listUnits(ctx, "ListUnitsByPatterns", states, []string{"*.service"})
 }
 
+// ListeningSockets returns the names of the sockets that wait for a connection, on which they start a service.
+func (Manager) ListeningSockets(ctx context.Context) ([]string, error) {
+	return listUnits(ctx, "ListUnitsByPatterns", []string{"listening"}, []string{"*.socket"})
+}
+
 func listUnits(ctx context.Context, method string, args ...any) (names []string, err error) {
 	var units []sddbus.UnitStatus
 	err = ask(ctx, method, args, &units)

@@ -44,6 +44,14 @@ func (u *Unit) State() State {
 // IsDown reports whether systemd does not run the unit, and is not about to.
 func (u *Unit) IsDown() bool { return !u.HasJob && u.HasStopped() }
 
+// HasEndedByItself reports whether the main process of a service that is down has exited without a stop from systemd. Unlike the
+// result of the run, that is still known after systemctl reset-failed. It is false if systemd knows no main process.
+func (u *Unit) HasEndedByItself() bool {
+	// A stop makes the unit leave the state active before the process ends.
+	wasStopped := u.WasActive && u.Deactivated < u.MainExited
+	return u.IsDown() && u.MainExited != 0 && !wasStopped
+}
+
 // IsEndByDesign reports whether a run with this result has exited cleanly or has reached its RuntimeMaxSec=, as workers do.
 func (u *Unit) IsEndByDesign(result Result) bool {
 	return result.IsSuccess() || (result.IsTimeout() && u.HasTimeLimit())

@@ -69,12 +69,8 @@ func TestRecordedStates(t *testing.T) {
 		return
 	}
 
-	for _, version := range []string{"247", "252", "257"} {
-		text, err := os.ReadFile(fileOf(version))
-		testenv.Must(t, err)
-		var recorded map[string]*recording
-		testenv.Must(t, json.Unmarshal(text, &recorded))
-
+	for _, version := range versions {
+		recorded := readRecordings(t, version)
 		for _, s := range situations {
 			c := recorded[s.name]
 			if c == nil {
@@ -84,6 +80,29 @@ func TestRecordedStates(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestEndsByItself(t *testing.T) {
+	for _, version := range versions {
+		recorded := readRecordings(t, version)
+		for name, want := range map[string]bool{
+			"exit-0": true, "exit-0-on-failure": true, "exit-1": true, "start-limit": true,
+			"runs": false, "crash": false, "exit-143": false, "stopped-with-other": false, "dependency-fails": false,
+		} {
+			if got := recorded[name].unit().HasEndedByItself(); got != want {
+				t.Errorf("with systemd %s, %s has ended by itself: %t, want %t", version, name, got, want)
+			}
+		}
+	}
+}
+
+var versions = []string{"247", "252", "257"}
+
+func readRecordings(t *testing.T, version string) (recorded map[string]*recording) {
+	text, err := os.ReadFile(fileOf(version))
+	testenv.Must(t, err)
+	testenv.Must(t, json.Unmarshal(text, &recorded))
+	return recorded
 }
 
 // recording is a unit in the files of testdata.

@@ -19,6 +19,7 @@ const (
 	ByUpdate     PackageList = "new-packages" // those that it has installed, unless it has failed
 	NotRestarted PackageList = "old-code"     // the services that it has left with old code
 	Ran          PackageList = "ran"          // the enabled daemons that have been part of it
+	RanFirst     PackageList = "ran-first"    // those of them that it has brought
 	Suspect      PackageList = "suspect"      // the elected services that have failed on this canary, until one passes a soak here
 )
 

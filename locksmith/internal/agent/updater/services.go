@@ -27,7 +27,7 @@ func (u *Updater) daemons() daemons.Machine {
 func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, error) {
 	machine := u.daemons()
 	if u.participant.NextUpdate(now).IsCanary {
-		machine.Vouched = u.journal.Packages(journal.Ran)
+		machine.Vouched = u.memory()
 	}
 	return machine.Record(ctx, u.journal.Daemons(), now)
 }
@@ -43,7 +43,13 @@ func (u *Updater) NoteRetry() {
 // rememberDaemons saves which enabled daemons have been part of an update that is over. Each machine does so, because any may
 // be the canary of the next update.
 func (u *Updater) rememberDaemons() {
-	u.journal.SetPackages(journal.Ran, u.journal.Daemons().Enabled(u.journal.Packages(journal.Ran)))
+	memory := u.memory().Remember(u.journal.Daemons())
+	u.journal.SetPackages(journal.RanFirst, memory.New)
+	u.journal.SetPackages(journal.Ran, memory.Ran)
+}
+
+func (u *Updater) memory() daemons.Memory {
+	return daemons.Memory{Ran: u.journal.Packages(journal.Ran), New: u.journal.Packages(journal.RanFirst)}
 }
 
 // awaitsUndrain reports whether hooks may keep daemons from running.

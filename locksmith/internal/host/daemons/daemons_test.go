@@ -465,7 +465,7 @@ func TestCanaryNamesItsStoppedDaemonEachNight(t *testing.T) {
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	stop(n)
 	for range 2 {
-		n.Vouched = list.Enabled(n.Vouched)
+		n.Vouched = n.Vouched.Remember(list)
 		list = must.Get(n.Record(t.Context(), nil, recordedAt))
 		if started := must.Get(n.Start(t.Context(), list)); len(started) > 0 {
 			t.Errorf("%q were started", started)
@@ -485,13 +485,58 @@ func TestCanaryNamesItsStoppedDaemonEachNight(t *testing.T) {
 
 func TestCanaryStartsADaemonWhoseDependencyHadFailed(t *testing.T) {
 	n := newNight(t)
-	n.Vouched = []string{n.app.ID}
+	n.Vouched.Ran = []string{n.app.ID}
 	all(requireLoader, stop, failLoader)(n)
 
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	list = must.Get(n.NoteHandover(t.Context(), list, recordedAt))
 	if started := must.Get(n.Start(t.Context(), list)); !slices.Equal(started, []string{n.app.ID}) {
 		t.Errorf("%q were started, want app", started)
+	}
+}
+
+func TestCanaryForgetsANewServiceThatHasFinished(t *testing.T) {
+	for code, counts := range map[int32]bool{0: false, 1: true} {
+		n := newNight(t)
+		n.Vouched = n.Vouched.Remember(must.Get(n.AddNew(t.Context(), nil, installedAt)))
+		n.app.Exit(code)
+
+		list := must.Get(n.Record(t.Context(), nil, judgedAt))
+		if list.Has(n.app.ID) != counts || list.HasFailed() != counts {
+			t.Errorf("after the exit code %d, the list is %+v; want that app counts: %t", code, list, counts)
+		}
+	}
+}
+
+func TestSocketOfAnIdleDaemon(t *testing.T) {
+	socket := []string{"app.socket"}
+	for name, c := range map[string]struct {
+		before, update step
+		starts         []string
+		want           daemons.Verdict
+	}{
+		"left alone":           {},
+		"gets a connection":    {update: func(n *night) { n.socket.Run(installedAt); n.app.Run(installedAt) }},
+		"stopped":              {update: stopSocket, starts: socket},
+		"disabled":             {update: disableSocket, want: daemons.Verdict{Disabled: socket}},
+		"disabled and stopped": {update: all(disableSocket, stopSocket), want: daemons.Verdict{Dead: socket}},
+		"was not enabled":      {before: disableSocket, update: stopSocket},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNight(t)
+			all(stop, disable, listen)(n)
+			n.socket.Activity = systemdtest.Listening
+			c.before.take(n)
+			list := must.Get(n.Record(t.Context(), nil, recordedAt))
+			must.Succeed(n.NoteDrain(t.Context(), list))
+
+			c.update.take(n)
+			started := must.Get(n.Start(t.Context(), list))
+			got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt))
+			if !reflect.DeepEqual(got, c.want) || !slices.Equal(started, c.starts) {
+				t.Errorf("the verdict is %+v after the starts %q, want %+v after %q", got, started, c.want, c.starts)
+			}
+		})
 	}
 }
 
@@ -503,6 +548,8 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		"has failed":        {since: breakApp, counts: true},
 		"keeps crashing":    {since: func(n *night) { n.app.Restart(systemdtest.Signal, recordedAt) }, counts: true},
 		"was stopped":       {since: stop},
+		"has exited with 0": {since: func(n *night) { n.app.Exit(0) }, counts: true},
+		"failure was reset": {since: func(n *night) { n.app.Exit(1) }, counts: true},
 		"dependency failed": {lastNight: requireLoader, since: all(stop, failLoader), counts: true},
 		"failed, disabled":  {since: all(breakApp, disable)},
 		"had failed before": {lastNight: breakApp},
@@ -512,7 +559,7 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
 			c.lastNight.take(n)
-			n.Vouched = must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))).Enabled(nil)
+			n.Vouched = n.Vouched.Remember(must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))))
 			c.since.take(n)
 
 			list := must.Get(n.Record(t.Context(), nil, recordedAt))

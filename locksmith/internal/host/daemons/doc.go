@@ -6,6 +6,6 @@
 //	       ──► reboot, if any ──► Start ──► undrain ──► Judge, again and again
 //
 // The caller saves the list, and gives it to the next Record. So a daemon that an update has broken counts against the next update too.
-// A canary also saves [List.Enabled], so that a daemon which fails between two updates counts against the second.
-// Package unitstate says what the state of one unit means.
+// A canary also has a [Memory], so that a daemon which dies between two updates counts against the second.
+// Package systemd says what the state of one unit means.
 package daemons

@@ -19,7 +19,7 @@ const (
 // List has the daemons that must run after an update. It is saved as JSON, and another release may read it.
 type List []Daemon
 
-// Daemon is a service that ran before an update.
+// Daemon is a service that ran before an update, or the enabled socket of one that waited for a connection.
 type Daemon struct {
 	Name       string    `json:"name"`
 	RecordedAt time.Time `json:"recorded_at"`
@@ -37,9 +37,9 @@ type Daemon struct {
 	// File is its unit file or, if that is a link, the path by which it was enabled. It is empty if that is unknown.
 	File string `json:"file,omitempty"`
 
-	// HadFailed says that it had failed or was crashing, and counts all the same: see [Machine.Vouched].
+	// HadFailed says that it had died or was crashing, and counts all the same: see [Memory].
 	HadFailed bool `json:"had_failed,omitempty"`
-	// WasStopped says that it ran in the last update of a canary, and had ended without a failure since. IsBroken is set too.
+	// WasStopped says that it ran in the last update of a canary, and that somebody has stopped it since. IsBroken is set too.
 	WasStopped bool `json:"was_stopped,omitempty"`
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
 	// somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
@@ -70,17 +70,6 @@ func (l List) index(name string) int {
 
 // isEnabled reports whether each boot had to start the daemon when it was recorded.
 func (d *Daemon) isEnabled() bool { return d.StartsAtBoot && !d.MayLeave && !d.IsElected }
-
-// Enabled returns the names of the enabled daemons that have run in this update or an earlier one, and that no timer starts.
-// earlier is what the last call has returned. So an update that passes without a daemon does not make the machine forget it.
-func (l List) Enabled(earlier []string) (names []string) {
-	for _, d := range l {
-		if d.isEnabled() && !d.IsJob && (!d.IsBroken || slices.Contains(earlier, d.Name)) {
-			names = append(names, d.Name)
-		}
-	}
-	return names
-}
 
 // HasFailed reports whether a daemon of the list counts although it had failed when it was recorded.
 func (l List) HasFailed() bool {
@@ -114,9 +103,8 @@ type Machine struct {
 	BootID     string
 	// IsDrained says that the hooks before an update have run, and those after it have not.
 	IsDrained bool
-	// Vouched names the daemons that ran in earlier updates of a canary. While such a daemon is enabled, it counts even if it has
-	// failed since. Otherwise the canary would vouch for a version that does not run on it.
-	Vouched []string
+	// Vouched is empty unless the machine is a canary.
+	Vouched Memory
 	// InstalledNothing says that the update has changed no package. A start would then only hide why a daemon had failed.
 	InstalledNothing bool
 }
@@ -161,7 +149,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		d.IsFlaky = m.hasCrashed(ctx, c, now.Add(-flakyTime))
 		d.IsWorker = c.Restarts > 0 || state == systemd.Pausing
 		d.IsDrained = true
-		if d.IsBroken && d.isEnabled() && slices.Contains(m.Vouched, d.Name) {
+		if d.IsBroken && d.isEnabled() && slices.Contains(m.Vouched.Ran, d.Name) {
 			d.HadFailed, d.IsBroken, d.IsFlaky = true, false, false
 		}
 		list = append(list, d)
@@ -169,7 +157,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 	if err != nil {
 		return nil, err
 	}
-	return m.addStopped(ctx, list, now)
+	return m.addMissing(ctx, list, now)
 }
 
 // acceptDisabling is how a retry goes on with a daemon that is disabled by now. Until then, that may have been the work of a package.
@@ -189,38 +177,6 @@ func (m Machine) acceptDisabling(ctx context.Context, d *Daemon, now time.Time) 
 	return nil
 }
 
-// addStopped adds the daemons of Vouched that are enabled, and are down without a failure of their own. One whose dependency has
-// failed counts as failed. Nothing tells whether an operator has stopped any other, so it is only named in the report.
-func (m Machine) addStopped(ctx context.Context, list List, now time.Time) (List, error) {
-	for _, name := range m.Vouched {
-		c, err := m.read(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		if list.Has(name) || !c.Load.IsLoaded() || !isDown(c.State()) {
-			continue
-		}
-
-		isEnabled, err := m.isEnabled(ctx, c)
-		if err != nil {
-			return nil, err
-		}
-		if !isEnabled {
-			continue
-		}
-
-		hasFailed, err := m.lacksRequirement(ctx, c)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, Daemon{
-			Name: name, RecordedAt: now.UTC(), BootID: m.BootID, StartsAtBoot: true, File: linkedFile(c.File),
-			HadFailed: hasFailed, IsBroken: !hasFailed, WasStopped: !hasFailed,
-		})
-	}
-	return list, nil
-}
-
 // AddNew returns a list with the enabled daemons that the installation has started, such as one whose unit has a new name.
 // A daemon that a retry has excused counts again if the installation has started it, because the other machines will run it too.
 func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, error) {
@@ -237,13 +193,19 @@ func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, er
 	return list, err
 }
 
-// eachDaemon visits the daemons that run, start or have failed.
+// eachDaemon visits the daemons that run, start or have failed, and the sockets of those that are idle.
 func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemon, *systemd.Unit)) error {
 	names, err := m.Systemd.StartedServices(ctx)
 	if err != nil {
 		return fmt.Errorf("list the services: %w", err)
 	}
 
+	sockets, err := m.Systemd.ListeningSockets(ctx)
+	if err != nil {
+		return fmt.Errorf("list the sockets: %w", err)
+	}
+
+	names = append(names, sockets...)
 	slices.Sort(names)
 	for _, name := range names {
 		if strings.HasPrefix(name, "lock-") { // our own units also fail when the store does
@@ -271,6 +233,9 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 		isEnabled, err := m.isEnabled(ctx, c)
 		if err != nil {
 			return err
+		}
+		if !isEnabled && slices.Contains(sockets, name) {
+			continue
 		}
 
 		visit(Daemon{

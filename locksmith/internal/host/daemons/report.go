@@ -19,7 +19,7 @@ func (m Machine) Explain(ctx context.Context, list List, name string) string {
 		return name + " was disabled during an update; enable it again, or its socket, target or linked unit file. " +
 			"If that is meant, stop it here, disable and stop it on the remaining machines, and retry"
 	case d.HadFailed && d.RestartedIn == "": // otherwise the new version has had its chance
-		return fmt.Sprintf("%s had failed before the update and still fails, but a canary must run it (journalctl -u %[1]s); %s", name, advice)
+		return fmt.Sprintf("%s had failed before the update, or had exited, but a canary must run it (journalctl -u %[1]s); %s", name, advice)
 	case d.IsStranded:
 		advice = "it stops with an elected service: give it PartOf=, or use Wants= and start it"
 	case !d.StartsAtBoot && !d.IsElected:

@@ -9,6 +9,7 @@ import (
 // Systemd is a [systemd.Manager] or a simulation.
 type Systemd interface {
 	StartedServices(ctx context.Context) ([]string, error)
+	ListeningSockets(ctx context.Context) ([]string, error)
 	FailedUnits(ctx context.Context) ([]string, error)
 	Unit(ctx context.Context, name string) (systemd.Unit, error)
 	Processes(ctx context.Context, unit string) ([]systemd.Process, error)

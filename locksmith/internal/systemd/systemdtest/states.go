@@ -26,6 +26,7 @@ var (
 var (
 	Refreshing    = systemd.NewActivity("refreshing", "reload-extensions") // since systemd 258
 	RestartQueued = systemd.NewActivity("activating", "auto-restart-queued")
+	Listening     = systemd.NewActivity("active", "listening")
 	TimerWaiting  = systemd.NewActivity("active", "waiting")
 	TimerFired    = systemd.NewActivity("active", "running")
 	TimerElapsed  = systemd.NewActivity("active", "elapsed")

@@ -70,6 +70,12 @@ func (u *Unit) Run(at time.Time) {
 // Stop ends the unit cleanly.
 func (u *Unit) Stop() { u.Activity, u.Result = Inactive, Success }
 
+// Exit lets the process of the unit end by itself with an exit code. The unit is then inactive, as after systemctl reset-failed.
+func (u *Unit) Exit(code int32) {
+	u.Stop()
+	u.ExitStatus, u.MainExited = code, u.Starts+1
+}
+
 // Fail ends the unit with an error.
 func (u *Unit) Fail() { u.Activity, u.Result = Failed, ExitCode }
 
@@ -112,6 +118,11 @@ func (m *Manager) StartedServices(context.Context) ([]string, error) {
 	return m.list(func(u *Unit) bool {
 		return strings.HasSuffix(u.ID, ".service") && ((u.IsActive() && !u.HasExited()) || u.IsActivating() || u.HasFailed())
 	})
+}
+
+// ListeningSockets lists the sockets whose activity is [Listening].
+func (m *Manager) ListeningSockets(context.Context) ([]string, error) {
+	return m.list(func(u *Unit) bool { return u.Activity == Listening })
 }
 
 // FailedUnits lists the units that have failed.
