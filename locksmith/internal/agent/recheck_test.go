@@ -53,13 +53,13 @@ func (w *world) failRestart(c restart.Config) {
 	if err := restart.Run(w.Context(), c, w.units); !errors.Is(err, restart.ErrKept) {
 		w.Fatalf("the restart returned %v", err)
 	}
-	w.units.isStopped = true
+	w.units.web.Stop()
 }
 
 // startByHand is systemctl restart.
 func (u *simulatedUnits) startByHand() {
-	u.isStopped = false
-	u.invocation += "1"
+	u.web.Run(time.Time{})
+	u.web.Invocation += "1"
 }
 
 // recheckFor steps so often that the polls save the agent all other reads.
@@ -120,7 +120,7 @@ func TestRecheckTakesTheSlotOfARestartWithoutSuccessor(t *testing.T) {
 		if err := restart.Run(ctx, c, w.units); !errors.Is(err, restart.ErrSuperseded) {
 			w.Fatalf("the restart returned %v", err)
 		}
-		w.units.isStopped = true
+		w.units.web.Stop()
 
 		w.recheckFor(4 * time.Second)
 		if failed := w.unitHolders(1)[0].Failed; failed != "" {
@@ -171,14 +171,14 @@ func TestRecheckFailsClosed(t *testing.T) {
 		note string
 		then func(*world)
 	}{
-		"the old process runs": {"has not been restarted", func(w *world) { w.units.invocation = "" }},
+		"the old process runs": {"has not been restarted", func(w *world) { w.units.web.Invocation = "" }},
 		"a check on the command line": {"not the unit's check", func(w *world) {
 			c := w.restartCommand()
 			c.Check = []string{"true"}
 			w.failRestart(c)
 			w.units.startByHand()
 		}},
-		"a oneshot was reset": {"oneshot", func(w *world) { w.units.isOneShot, w.units.isStopped = true, true }},
+		"a oneshot was reset": {"oneshot", func(w *world) { w.units.web.OneShot = true; w.units.web.Stop() }},
 		"a boot": {"does not know the checks", func(w *world) {
 			w.units.lockDir = w.TempDir()
 			w.boot()
@@ -212,6 +212,7 @@ func TestRecheckWaitsForARunningRestart(t *testing.T) {
 				c := w.restartCommand()
 				w.failRestart(c)
 				w.units.startByHand()
+				w.units.Add("db.service")
 				c.Unit = unit
 				c.Group, _ = w.units.Group("", "unit-"+unit)
 				c.Proceed = func(context.Context, func(context.Context) reason.List) error {

@@ -33,7 +33,7 @@ func inRollouts(t *testing.T, test func(w *world)) {
 
 func (w *world) follows() {
 	w.Helper()
-	w.rollouts, w.units = rollout.NewStore(w.client, "test/"+w.Name()), &simulatedUnits{w: w, lockDir: w.TempDir()}
+	w.rollouts, w.units = rollout.NewStore(w.client, "test/"+w.Name()), newSimulatedUnits(w)
 	w.allowed = config.Rollouts{Reboot: true, Restart: []string{web}, WithoutUsers: true}
 	w.state, w.machine.wanted, w.machine.member, w.machine.running = w.TempDir(), nil, "", oldRelease
 	w.Cleanup(func() { w.agent.participant.End(shutdownTimeout) })

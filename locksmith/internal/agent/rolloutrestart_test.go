@@ -14,7 +14,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -22,20 +21,24 @@ import (
 
 const web = "web.service"
 
-// simulatedUnits is a service manager. Its fields may be changed while the agent has no job.
+// simulatedUnits is a service manager with the unit web, whose restarts the test carries out. Its fields may be changed while the
+// agent has no job.
 type simulatedUnits struct {
+	systemdtest.Manager
+	web *systemdtest.Unit
+
 	w         *world
 	lockDir   string
-	isMissing bool
-	isStopped bool
-	busErr    error       // of Unit
 	quorum    reason.List // why the store cannot spare the unit
 	onRestart func(context.Context) error
 	restarts  atomic.Int32
+	check     []string // in the files
+}
 
-	invocation string
-	isOneShot  bool
-	check      []string // in the files
+func newSimulatedUnits(w *world) *simulatedUnits {
+	u := &simulatedUnits{w: w, lockDir: w.TempDir()}
+	u.web = u.Add(web)
+	return u
 }
 
 func (u *simulatedUnits) group() *slots.Group {
@@ -55,19 +58,6 @@ func (u *simulatedUnits) Restart(ctx context.Context, _ string) error {
 		return nil
 	}
 	return u.onRestart(ctx)
-}
-
-func (u *simulatedUnits) Unit(context.Context, string) (systemd.Unit, error) {
-	unit := systemdtest.Service(systemdtest.Running, u.invocation)
-	switch {
-	case u.isStopped:
-		unit.Activity, unit.OneShot = systemdtest.Inactive, u.isOneShot
-	case u.isMissing:
-		unit.Activity, unit.Load = systemdtest.Inactive, systemdtest.NotFound
-	default:
-		return unit, u.busErr
-	}
-	return unit, nil
 }
 
 // awaitJob waits until the job has news.
@@ -135,7 +125,7 @@ func TestRestartFailsUntilRetry(t *testing.T) {
 		fault func(w *world)
 		kept  int
 	}{
-		"not-found":   {func(w *world) { w.units.isMissing = true }, 0},
+		"not-found":   {func(w *world) { w.units.web.Load = systemdtest.NotFound }, 0},
 		"exit code 1": {func(w *world) { w.units.onRestart = func(context.Context) error { return errors.New("exit code 1") } }, 1},
 		"no answer":   {func(w *world) { w.machine.sick, w.agent.Settings.Health.Deadline = "no answer", time.Millisecond }, 1},
 	} {
@@ -146,7 +136,7 @@ func TestRestartFailsUntilRetry(t *testing.T) {
 				w.restarted(int32(test.kept))
 				w.reported(r, rollout.Failed, why)
 				w.unitHolders(test.kept)
-				w.units.isMissing, w.units.onRestart, w.machine.sick = false, nil, ""
+				w.units.web.Load, w.units.onRestart, w.machine.sick = systemdtest.Loaded, nil, ""
 				w.units.restarts.Store(0)
 				w.restart()
 				w.restarted(0)
@@ -222,7 +212,7 @@ func TestRestartWaitsForCanariesAndSoak(t *testing.T) {
 func TestRestartSaysSinceWhenItIsBlocked(t *testing.T) {
 	for why, block := range map[string]func(w *world){
 		inhibited[0].Detail: func(w *world) { w.machine.blocks = inhibited },
-		"no bus":            func(w *world) { w.units.busErr = errors.New("no bus") },
+		"no bus":            func(w *world) { w.units.ReadErr = errors.New("no bus") },
 		"no quorum":         func(w *world) { w.units.quorum = reason.List{reason.New(reason.Quorum, "no quorum")} },
 	} {
 		t.Run(why, func(t *testing.T) {
@@ -283,7 +273,7 @@ func TestQuorumIsCheckedAfterTheBlockersOfARestart(t *testing.T) {
 
 func TestRolloutLeavesAStoppedUnitAlone(t *testing.T) {
 	inRollouts(t, func(w *world) {
-		w.units.isStopped = true
+		w.units.web.Stop()
 		r := w.startRollout(rollout.Request{Unit: web})
 		w.restarted(0)
 		if p := w.reported(r, rollout.Done, "left stopped"); p.Reason.Code != reason.UnitStopped {
@@ -314,7 +304,8 @@ func TestRolloutRepairs(t *testing.T) {
 
 func TestRolloutAsksAboutAUnitThatADrainMayHaveStopped(t *testing.T) {
 	inRollouts(t, func(w *world) {
-		w.machine.wanted, w.units.isStopped = []string{"a new kernel"}, true
+		w.machine.wanted = []string{"a new kernel"}
+		w.units.web.Stop()
 		w.breakDrain()
 		w.settle()
 		r := w.startRollout(rollout.Request{Unit: web})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/locksmith/window"
 	"github.com/coordd/coordd/recipes/human"
@@ -127,13 +128,13 @@ func TestWindowOfLargeRolloutIsSpread(t *testing.T) {
 
 func TestRetryIsNotStaggered(t *testing.T) {
 	inRollouts(t, func(w *world) {
-		w.units.isMissing = true
+		w.units.web.Load = systemdtest.NotFound
 		r := w.startLarge(rollout.Request{Unit: "web"}, false)
 		w.acted(0)
 		w.now = w.now.Add(lastDelay)
 		w.acted(0)
 		w.reported(r, rollout.Failed, web)
-		w.units.isMissing = false
+		w.units.web.Load = systemdtest.Loaded
 		w.retry(r)
 		w.acted(1)
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
@@ -142,25 +143,24 @@ func testFormerPrefix(t *testing.T, f *fleet) {
 	f.free(released)
 }
 
-// aliased is a service manager whose only unit has many names.
-type aliased struct{ fake }
-
-func (a *aliased) Unit(context.Context, string) (systemd.Unit, error) {
-	u := well
-	u.ID = unit
-	return u, nil
+// aliased returns a service manager whose only unit has a second name.
+func aliased() *systemdtest.Manager {
+	var m systemdtest.Manager
+	m.Add(unit)
+	m.Add("www.service").ID = unit
+	return &m
 }
 
 func testAlias(t *testing.T, f *fleet) {
 	released := f.instance("c", "www.service")
 	released.Template = nil
-	if err := Run(t.Context(), released, &aliased{}); err == nil || !strings.Contains(err.Error(), "is an alias of "+unit) {
+	if err := Run(t.Context(), released, aliased()); err == nil || !strings.Contains(err.Error(), "is an alias of "+unit) {
 		t.Errorf("Run of an alias that is not resolved returned %v", err)
 	}
 	f.mostDown(released) // its group has a history now
 	a, site := f.config("a"), Site{Store: f.server.NewClient(t).Client, Prefix: slots.DefaultPrefix}
 	a.Unit, a.Home = released.Unit, "web"
-	a.Resolve(t.Context(), &aliased{})
+	a.Resolve(t.Context(), aliased())
 	if err := site.AddFormer(t.Context(), &a, false); err != nil || a.Unit != unit {
 		t.Fatalf("the alias stands for %s: %v", a.Unit, err)
 	}
