@@ -27,6 +27,7 @@ import (
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // session is one run of a command.
@@ -202,18 +203,18 @@ func (s *session) explain(doing string, err error) error {
 	case isRefused:
 		text = refused.Why
 		if refused.Kind == slots.RefusedOnHold {
-			text, hint = line.Printable("the machine is "+refused.Why), "To end the hold, run: locksmithctl --group '"+s.groupName()+"' unhold HOST"
+			text, hint = line.Printable("the machine is "+refused.Why), "To end the hold, run: locksmithctl --group "+input.ShellWord(s.groupName())+" unhold HOST"
 		}
 		if refused.Kind == slots.RefusedPaused {
-			hint = "To end the pause of a group, run: locksmithctl resume --group '" + s.groupName() + "'\nTo end that of the cluster, run: locksmithctl resume --cluster"
+			hint = "To end the pause of a group, run: locksmithctl resume --group " + input.ShellWord(s.groupName()) + "\nTo end that of the cluster, run: locksmithctl resume --cluster"
 		}
 	case errors.Is(err, slots.ErrNotHeld):
 		text = "holder does not exist"
 	case isDamaged && damaged.ID != "":
 		hint = "No machine gets a slot until this record is removed. Check the machine first, then run:\n" +
-			fmt.Sprintf("  locksmithctl --group '%s' unlock --force --reason WHY '%s'", damaged.Group, damaged.ID)
+			fmt.Sprintf("  locksmithctl --group %s unlock --force --reason WHY %s", input.ShellWord(damaged.Group), input.ShellWord(damaged.ID))
 	case isDamaged:
-		hint = fmt.Sprintf("If no newer version wrote it, delete it and set the policy again:\n  coordctl del '%s'", damaged.Key)
+		hint = fmt.Sprintf("If no newer version wrote it, delete it and set the policy again:\n  coordctl del %s", input.ShellWord(damaged.Key))
 	case errors.Is(err, fs.ErrPermission) && s.client.Credentials+s.client.SecretFile != "":
 		hint = "Run this as root, or give your own --credentials."
 	case storeerr.IsAccess(err):

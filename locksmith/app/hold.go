@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/operator/render"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
@@ -43,7 +44,7 @@ func (c *Client) Holds(ctx context.Context) (*Result, error) {
 func (c *Client) Unhold(ctx context.Context, name string) (*Result, error) {
 	h, err := c.actions().Unhold(ctx, name)
 	if errors.Is(err, slots.ErrNotOnHold) {
-		return nil, &Error{Text: err.Error(), Hint: "To list the holds, run: locksmithctl --group '" + c.Group.Name() + "' hold"}
+		return nil, &Error{Text: err.Error(), Hint: "To list the holds, run: locksmithctl --group " + shell.Word(c.Group.Name()) + " hold"}
 	}
 	if err != nil {
 		return nil, err

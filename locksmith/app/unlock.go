@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/coordd/coordd/locksmith/internal/operator"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
@@ -49,7 +50,7 @@ func (c *Client) unlockCommand() string {
 	if c.Group.Name() == slots.DefaultGroup {
 		return "locksmithctl unlock"
 	}
-	return fmt.Sprintf("locksmithctl --group '%s' unlock", c.Group.Name())
+	return "locksmithctl --group " + shell.Word(c.Group.Name()) + " unlock"
 }
 
 // Forget removes a missing machine from the list of the group, or makes others stop waiting for an unhealthy one.

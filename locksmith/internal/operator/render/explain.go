@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
@@ -96,7 +97,7 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 		fmt.Fprintf(w, "  %-11s %s\n", "Not before:", human.Time(m.Opens.Local()))
 	}
 	if m.Hold != nil {
-		fmt.Fprintf(w, "To end its hold, run: locksmithctl --group '%s' unhold '%s'\n", group, line.Printable(m.Name()))
+		fmt.Fprintf(w, "To end its hold, run: %s\n", shell.Locksmithctl("--group "+shell.Word(group)+" unhold", m.Name()))
 	}
 	unlock := shell.Unlock(group, m.Name())
 	if m.Holder != nil && plan.IsUndone(m.Holder) {
@@ -110,7 +111,7 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 		fmt.Fprintln(w, "Any later stage waits until its health checks pass. Then its soak begins again.")
 	}
 	if m.IsAbsent() {
-		fmt.Fprintf(w, "It stays listed until its agent returns, or 'locksmithctl --group %s forget %s'.\n", group, line.Printable(m.Name()))
+		fmt.Fprintf(w, "It stays listed until its agent returns, or until you run: %s\n", report.ForgetCommand(group, m.Name()))
 	}
 	printDamage(w, m.Damaged)
 	if len(m.History) > 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -71,14 +72,14 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 	printDamage(w, p.Damaged)
 	printMachines(w, p.Machines, all)
 	if count[plan.Missing] > 0 {
-		fmt.Fprintf(w, "\nIf a missing machine is gone for good, run: locksmithctl --group '%s' forget HOST\n", p.Group)
+		fmt.Fprintf(w, "\nIf a missing machine is gone for good, run: locksmithctl --group %s forget HOST\n", shell.Word(p.Group))
 	}
 	if count[plan.Missing] > 0 && !p.Policy.CountMissing {
-		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
+		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group %s policy --count-missing\n", shell.Word(p.Group))
 	}
 	printBroken(w, p)
 	if count[needsReboot] > 0 && len(p.Rollouts) == 0 {
-		fmt.Fprintf(w, "\nThe group reboots only in rollouts. To start one, run: locksmithctl rollout start --group '%s' --needed\n", p.Group)
+		fmt.Fprintf(w, "\nThe group reboots only in rollouts. To start one, run: locksmithctl rollout start --group %s --needed\n", shell.Word(p.Group))
 	}
 	printOpenRollouts(w, p.Rollouts)
 }
@@ -98,13 +99,13 @@ func printBroken(w io.Writer, p *plan.Plan) {
 	default:
 		fmt.Fprintf(w, "\nWarning: unhealthy machines do not count as down, so others may go down beside them: %s\n",
 			line.Printable(line.Few(broken, ", ", maxNamesInCell)))
-		fmt.Fprintf(w, "To change that, run: locksmithctl --group '%s' policy --count-missing\n", p.Group)
+		fmt.Fprintf(w, "To change that, run: locksmithctl --group %s policy --count-missing\n", shell.Word(p.Group))
 	}
 }
 
 func printCountedAsDown(w io.Writer, group string, unhealthy []string) {
 	fmt.Fprintf(w, "\nUnhealthy machines count as down: %s\n", line.Printable(line.Few(unhealthy, ", ", maxNamesInCell)))
-	fmt.Fprintf(w, "Repair them first. To let others go down beside one of them, run: locksmithctl --group '%s' forget HOST\n", line.Printable(group))
+	fmt.Fprintf(w, "Repair them first. To let others go down beside one of them, run: locksmithctl --group %s forget HOST\n", shell.Word(group))
 }
 
 // needsReboot is the state of a machine that waits for a rollout.
@@ -198,7 +199,7 @@ func printDamage(w io.Writer, damaged []*slots.DamagedError) {
 	for _, d := range damaged[:min(len(damaged), maxDamageShown)] {
 		fmt.Fprintf(w, "CANNOT READ %s: %s\n", d.Key, line.Printable(d.Why))
 		if d.ID != "" {
-			fmt.Fprintf(w, "  No machine gets a slot until it is removed: locksmithctl --group %s unlock --force %s\n", d.Group, d.ID)
+			fmt.Fprintf(w, "  No machine gets a slot until it is removed: %s\n", shell.Locksmithctl("--group "+shell.Word(d.Group)+" unlock --force", d.ID))
 		}
 	}
 	if more := len(damaged) - maxDamageShown; more > 0 {

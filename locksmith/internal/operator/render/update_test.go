@@ -89,6 +89,6 @@ func testPlanShowsWhoNeedsAReboot(t *testing.T) {
 	wantTexts(t, out.String(), map[string]bool{
 		"0 blocked, 0 idle, 1 waiting for a rollout": true,
 		"\tneeds reboot\t4d4h\ta new kernel\n":       true,
-		"rollout start --group 'web' --needed":       true,
+		"rollout start --group web --needed":         true,
 	})
 }
