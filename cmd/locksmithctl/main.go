@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	_ "time/tzdata" // windows name time zones, and not every machine has their rules
 
@@ -62,7 +63,9 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	if !ok {
 		failed = &failure{text: err.Error(), hint: "Run 'locksmithctl help' for usage.", code: exitUsage}
 	}
-	for _, line := range []string{failed.text, failed.hint, environment.Origins(root.PersistentFlags(), failed.text+" "+failed.hint)} {
+
+	text := strings.ReplaceAll(failed.text, context.DeadlineExceeded.Error(), "timed out") // Go's words mean nothing to an operator
+	for _, line := range []string{text, failed.hint, environment.Origins(root.PersistentFlags(), failed.text+" "+failed.hint)} {
 		if line != "" {
 			fmt.Fprintln(stderr, line)
 		}

@@ -126,5 +126,6 @@ func addDialError(ctx context.Context, method string, req, reply any, conn *grpc
 			why = inner
 		}
 	}
-	return fmt.Errorf("%w: %s", context.DeadlineExceeded, strings.TrimPrefix(why, "transport: "))
+	why = strings.TrimPrefix(strings.TrimPrefix(why, "transport: "), "Error while dialing: ")
+	return fmt.Errorf("%w: %s", context.DeadlineExceeded, why)
 }
