@@ -7,6 +7,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/render"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 )
 
@@ -22,7 +23,7 @@ func (r *Rollout) Pause(ctx context.Context, reason string) (*Result, error) {
 // Resume ends the pause of the rollout.
 func (r *Rollout) Resume(ctx context.Context) (*Result, error) {
 	if was := r.record; was.Paused == nil {
-		return say(was, "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group '%[2]s'\n", was.ID, line.Printable(was.Group)), nil
+		return say(was, "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group %[2]s\n", was.ID, shell.Word(was.Group)), nil
 	}
 	resumed, err := r.client.actions().ResumeRollout(ctx, r.record.ID)
 	return r.client.did(err, resumed, "Would resume"+ofRollout(r.record), "Resumed"+ofRollout(r.record))

@@ -166,7 +166,7 @@ func handshake(ctx context.Context, conn net.Conn, address string) error {
 		return errors.New("the server accepts the connection but does not answer")
 	}
 	if _, encrypted := conn.(*tls.Conn); !encrypted && (err != nil || first[0] != 0) {
-		return fmt.Errorf("%w: write https://%s and give --cacert; if the cluster has a secret, give --credentials, or be root on a member", errNeedsTLS, address)
+		return fmt.Errorf("%w: write https://%s and give its CA; if the cluster has a secret, give --credentials or --secret-file, or be root on a member", errNeedsTLS, address)
 	}
 	return err
 }

@@ -107,9 +107,9 @@ func (w *rights) noteEtcdTools(r cli.Request) {
 	}
 	for _, prefix := range w.unmirrored() {
 		if prefix == "" {
-			r.SayBack("With --locks alone, the lock NAME and 'etcdctl lock NAME' do not wait for each other. That needs --prefix NAME/.")
+			r.SayBack("If you also use etcdctl: with --locks alone, the lock NAME and 'etcdctl lock NAME' do not wait for each other. That needs --prefix NAME/.")
 		} else {
-			r.SayBack("For names below %s, this user's locks and 'etcdctl lock' do not wait for each other. That needs --prefix %s.",
+			r.SayBack("If you also use etcdctl: for names below %s, this user's locks and 'etcdctl lock' do not wait for each other. That needs --prefix %s.",
 				prefix, input.ShellWord(prefix))
 		}
 	}

@@ -48,7 +48,8 @@ coordctl locks ask NAME --kind election asks the leader to resign. It prints the
 		Run: func(r cli.Request) error {
 			switch {
 			case len(r.Args) == 1 && !*listen:
-				return exit.BadArguments("no proposal argument but -l not set")
+				return exit.WithAdvice(exit.BadArguments("no proposal argument but -l not set"), // etcdctl's words
+					"to campaign, add the value that the leader publishes; to see who leads, add --listen")
 			case len(r.Args) == 2 && *listen:
 				return exit.BadArguments("proposal given but -l is set")
 			case *listen:
