@@ -5,7 +5,7 @@
 //
 //	client, err := recipes.Connect(ctx, "")
 //
-// The other four wait for their turn, call your work once, and return [ErrLost] if the turn has ended before the work:
+// The other four wait for their turn, call your work once, and return [ErrLost] if the lock is lost while it runs:
 //
 //	work := func(ctx context.Context, token fence.Token) error {
 //		return nil // send the token with each write; stop when ctx ends
@@ -49,8 +49,8 @@
 // that only read, such as Places and Leader, also work after the session has ended. A call whose context has no
 // deadline can wait for as long as the session lives.
 //
-// Any request can reach a member that is behind. So a watch event only wakes a waiter: a linearizable answer grants.
-// An event counts only if its revision is above that of such an answer.
+// A member that lags behind cannot grant a lock by mistake: an event from a watch only wakes a waiter, which then asks
+// the cluster's majority.
 //
 // No local check can prove that a write arrives in time: the process can pause for any time between the check and the
 // write. Let the resource compare tokens, or put Hold.Guard into the transaction that writes.

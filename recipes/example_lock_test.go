@@ -315,12 +315,16 @@ func ExampleHold_Token() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	guard := fence.NewGuard(paused.Token().Fields().Resource) // kept where the report is
-	if err := guard.Advance(paused.Token()); err != nil {     // before the first read
+
+	// The service that keeps the report has the guard. Each new holder shows its token there before it reads the report,
+	// so that no former holder can change what it has read.
+	guard := fence.NewGuard(paused.Token().Fields().Resource)
+	if err := guard.Advance(paused.Token()); err != nil {
 		log.Fatal(err)
 	}
 
-	if _, err := client.Delete(ctx, paused.Key()); err != nil { // as when its lease runs out
+	// The first holder loses the lock, as when its lease runs out in a pause, and a second one takes it.
+	if _, err := client.Delete(ctx, paused.Key()); err != nil {
 		log.Fatal(err)
 	}
 	next, err := mutex.Lock(ctx)
@@ -330,6 +334,8 @@ func ExampleHold_Token() {
 	if err := guard.Advance(next.Token()); err != nil {
 		log.Fatal(err)
 	}
+
+	// The first holder wakes up, and writes.
 	err = guard.Do(paused.Token(), func() error { panic("not reached") })
 	fmt.Println("refused:", errors.Is(err, fence.ErrStale))
 	if err := next.Unlock(ctx); err != nil {

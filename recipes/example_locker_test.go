@@ -141,7 +141,7 @@ func ExampleLocker() {
 	locker := recipes.Locker{
 		MaxWait:  time.Minute,
 		Identity: "worker-7",
-		Notify:   new(func(e recipes.Event) { fmt.Println(e.Kind, e.Name, e.State) }),
+		Notify:   new(func(e recipes.Event) { fmt.Println(e.Kind, e.Name, e.State) }), // a pointer to the function
 	}
 	err = locker.WithLock(ctx, client, "tariffs", func(ctx context.Context, _ fence.Token) error {
 		places, err := recipes.NewMutex(session, "tariffs", nil).Places(ctx)
