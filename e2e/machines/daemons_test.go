@@ -70,7 +70,7 @@ func TestSecondDayOfAnIdleDaemon(t *testing.T) {
 	y.setDeadline("3s")
 	y.publish("2", "DEBIAN/postinst", "#!/bin/sh\nsystemctl disable --now idle.socket\n")
 	y.sh(y.b, "code=0; "+startUpdate+" --wait || code=$?; test $code = 3")
-	y.wantStatus("idle.socket was disabled during an update")
+	y.wantStatus("idle.service, idle.socket fail: idle.service was disabled during an update")
 	y.sh(y.b, "systemctl is-active idle.socket")
 	y.sh(y.c, "systemctl is-active idle.socket")
 }

@@ -408,17 +408,24 @@ func TestOnlyACanaryMustRunItsFailedDaemon(t *testing.T) {
 }
 
 func TestUpdateOfTheCanaryAloneDoesNotMakeItForgetADaemon(t *testing.T) {
-	withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
-		w.installs(w.startPrepared(), "site 2")
-		w.later(24 * time.Hour)
-		daemon.Fail()
-		w.reported(w.startPrepared(), rollout.Done, "")
+	for name, die := range map[string]func(*systemdtest.Unit){
+		"failed": (*systemdtest.Unit).Fail,
+		"exited": func(daemon *systemdtest.Unit) { daemon.Exit(0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDaemon(t, func(w *world, daemon *systemdtest.Unit) {
+				w.installs(w.startPrepared(), "site 2")
+				w.later(24 * time.Hour)
+				die(daemon)
+				w.reported(w.startPrepared(), rollout.Done, "")
 
-		w.becomeCanary()
-		r := w.startPrepared()
-		w.endUpdate("")
-		w.failsInTime(r, web+" had failed before the update")
-	})
+				w.becomeCanary()
+				r := w.startPrepared()
+				w.endUpdate("")
+				w.failsInTime(r, web+" had failed before the update")
+			})
+		})
+	}
 }
 
 func TestRetryExcusesNoDisablingThatTheFailureHasNotNamed(t *testing.T) {

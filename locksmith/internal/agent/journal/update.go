@@ -18,8 +18,8 @@ const (
 	BeforeUpdate PackageList = "packages"     // all that were installed before the last update
 	ByUpdate     PackageList = "new-packages" // those that it has installed, unless it has failed
 	NotRestarted PackageList = "old-code"     // the services that it has left with old code
-	Ran          PackageList = "ran"          // the enabled daemons that have been part of it
-	RanFirst     PackageList = "ran-first"    // those of them that it has brought
+	Ran          PackageList = "ran"          // the enabled daemons that have been part of it, or of an earlier update
+	RanFirst     PackageList = "ran-first"    // those of them that only an installation has started
 	Suspect      PackageList = "suspect"      // the elected services that have failed on this canary, until one passes a soak here
 )
 

@@ -43,7 +43,8 @@ func (u *Updater) NoteRetry() {
 // rememberDaemons saves which enabled daemons have been part of an update that is over. Each machine does so, because any may
 // be the canary of the next update.
 func (u *Updater) rememberDaemons() {
-	memory := u.memory().Remember(u.journal.Daemons())
+	memory := u.memory()
+	memory.Add(u.journal.Daemons())
 	u.journal.SetPackages(journal.RanFirst, memory.New)
 	u.journal.SetPackages(journal.Ran, memory.Ran)
 }

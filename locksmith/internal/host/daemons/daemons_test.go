@@ -465,7 +465,7 @@ func TestCanaryNamesItsStoppedDaemonEachNight(t *testing.T) {
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	stop(n)
 	for range 2 {
-		n.Vouched = n.Vouched.Remember(list)
+		n.Vouched.Add(list)
 		list = must.Get(n.Record(t.Context(), nil, recordedAt))
 		if started := must.Get(n.Start(t.Context(), list)); len(started) > 0 {
 			t.Errorf("%q were started", started)
@@ -495,10 +495,10 @@ func TestCanaryStartsADaemonWhoseDependencyHadFailed(t *testing.T) {
 	}
 }
 
-func TestCanaryForgetsANewServiceThatHasFinished(t *testing.T) {
+func TestCanaryDoesNotMissANewServiceThatHasFinished(t *testing.T) {
 	for code, counts := range map[int32]bool{0: false, 1: true} {
 		n := newNight(t)
-		n.Vouched = n.Vouched.Remember(must.Get(n.AddNew(t.Context(), nil, installedAt)))
+		n.Vouched.Add(must.Get(n.AddNew(t.Context(), nil, installedAt)))
 		n.app.Exit(code)
 
 		list := must.Get(n.Record(t.Context(), nil, judgedAt))
@@ -508,24 +508,26 @@ func TestCanaryForgetsANewServiceThatHasFinished(t *testing.T) {
 	}
 }
 
-func TestSocketOfAnIdleDaemon(t *testing.T) {
-	socket := []string{"app.socket"}
+func TestDaemonThatWaitsForAConnection(t *testing.T) {
+	app, socket, both := []string{"app.service"}, []string{"app.socket"}, []string{"app.service", "app.socket"}
 	for name, c := range map[string]struct {
 		before, update step
 		starts         []string
 		want           daemons.Verdict
 	}{
-		"left alone":           {},
-		"gets a connection":    {update: func(n *night) { n.socket.Run(installedAt); n.app.Run(installedAt) }},
-		"stopped":              {update: stopSocket, starts: socket},
-		"disabled":             {update: disableSocket, want: daemons.Verdict{Disabled: socket}},
-		"disabled and stopped": {update: all(disableSocket, stopSocket), want: daemons.Verdict{Dead: socket}},
-		"was not enabled":      {before: disableSocket, update: stopSocket},
+		"left alone":            {},
+		"gets a connection":     {update: func(n *night) { n.socket.Run(installedAt); n.app.Run(installedAt) }},
+		"stopped":               {update: stopSocket, starts: socket},
+		"disabled":              {update: disableSocket, want: daemons.Verdict{Disabled: both}},
+		"disabled and stopped":  {update: all(disableSocket, stopSocket), want: daemons.Verdict{Dead: both}},
+		"fails on a connection": {update: breakApp, starts: app, want: daemons.Verdict{Dead: app}},
+		"could never start":     {before: all(requireLoader, failLoader)},
+		"was not enabled":       {before: disableSocket, update: stopSocket},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
 			all(stop, disable, listen)(n)
-			n.socket.Activity = systemdtest.Listening
+			n.socket.Activity, n.socket.Activates = systemdtest.Listening, app
 			c.before.take(n)
 			list := must.Get(n.Record(t.Context(), nil, recordedAt))
 			must.Succeed(n.NoteDrain(t.Context(), list))
@@ -549,6 +551,7 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		"keeps crashing":    {since: func(n *night) { n.app.Restart(systemdtest.Signal, recordedAt) }, counts: true},
 		"was stopped":       {since: stop},
 		"has exited with 0": {since: func(n *night) { n.app.Exit(0) }, counts: true},
+		"lost its process":  {since: func(n *night) { n.app.Activity = systemdtest.Exited }, counts: true},
 		"failure was reset": {since: func(n *night) { n.app.Exit(1) }, counts: true},
 		"dependency failed": {lastNight: requireLoader, since: all(stop, failLoader), counts: true},
 		"failed, disabled":  {since: all(breakApp, disable)},
@@ -559,7 +562,7 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
 			c.lastNight.take(n)
-			n.Vouched = n.Vouched.Remember(must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))))
+			n.Vouched.Add(must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))))
 			c.since.take(n)
 
 			list := must.Get(n.Record(t.Context(), nil, recordedAt))

@@ -19,7 +19,7 @@ const (
 // List has the daemons that must run after an update. It is saved as JSON, and another release may read it.
 type List []Daemon
 
-// Daemon is a service that ran before an update, or the enabled socket of one that waited for a connection.
+// Daemon is a service that ran before an update or waited for a connection, or the enabled socket of one that waited.
 type Daemon struct {
 	Name       string    `json:"name"`
 	RecordedAt time.Time `json:"recorded_at"`
@@ -34,6 +34,7 @@ type Daemon struct {
 	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
 	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
 	IsJob        bool `json:"job,omitempty"`     // it has a timer
+	IsIdle       bool `json:"idle,omitempty"`    // it waited for a connection, and Start leaves it so
 	// File is its unit file or, if that is a link, the path by which it was enabled. It is empty if that is unknown.
 	File string `json:"file,omitempty"`
 
@@ -144,12 +145,12 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 			return
 		}
 
-		runs := state == systemd.Running || state == systemd.Pausing
+		runs := state == systemd.Running || state == systemd.Pausing || d.IsIdle
 		d.IsBroken = !runs || m.hasCrashed(ctx, c, now.Add(-crashLoopTime))
 		d.IsFlaky = m.hasCrashed(ctx, c, now.Add(-flakyTime))
 		d.IsWorker = c.Restarts > 0 || state == systemd.Pausing
-		d.IsDrained = true
-		if d.IsBroken && d.isEnabled() && slices.Contains(m.Vouched.Ran, d.Name) {
+		d.IsDrained = !d.IsIdle
+		if d.IsBroken && d.isEnabled() && !d.IsJob && slices.Contains(m.Vouched.Ran, d.Name) {
 			d.HadFailed, d.IsBroken, d.IsFlaky = true, false, false
 		}
 		list = append(list, d)
@@ -193,20 +194,19 @@ func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, er
 	return list, err
 }
 
-// eachDaemon visits the daemons that run, start or have failed, and the sockets of those that are idle.
+// eachDaemon visits the daemons that run, start, have failed or wait for a connection.
 func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemon, *systemd.Unit)) error {
 	names, err := m.Systemd.StartedServices(ctx)
 	if err != nil {
 		return fmt.Errorf("list the services: %w", err)
 	}
 
-	sockets, err := m.Systemd.ListeningSockets(ctx)
+	waiting, err := m.waitingUnits(ctx)
 	if err != nil {
-		return fmt.Errorf("list the sockets: %w", err)
+		return err
 	}
 
-	names = append(names, sockets...)
-	slices.Sort(names)
+	names = slices.Compact(slices.Sorted(slices.Values(append(names, waiting...))))
 	for _, name := range names {
 		if strings.HasPrefix(name, "lock-") { // our own units also fail when the store does
 			continue
@@ -234,14 +234,11 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 		if err != nil {
 			return err
 		}
-		if !isEnabled && slices.Contains(sockets, name) {
-			continue
-		}
 
 		visit(Daemon{
 			Name: name, RecordedAt: now.UTC(), BootID: m.BootID,
 			StartsAtBoot: startsAtBoot, MayLeave: startsAtBoot && !isEnabled, IsElected: isGated(c), IsJob: c.IsJob(),
-			File: linkedFile(c.File),
+			IsIdle: c.State() == systemd.Idle, File: linkedFile(c.File),
 		}, c)
 	}
 	return nil

@@ -10,25 +10,32 @@ import (
 
 // Memory names the enabled daemons that ran in earlier updates of a machine. On a canary, such a daemon counts even if it has died
 // since, unless somebody has stopped or disabled it. Otherwise the canary would vouch for a version that does not run on it.
+//
+// No update makes a machine forget a daemon. Whether it is still enabled is read from systemd when the memory is used.
 type Memory struct {
 	Ran []string
-	New []string // those of Ran that only the last installation has started, and that may be meant to end
+	New []string // those of Ran that only an installation has started so far, and that may be meant to end
 }
 
-// Remember returns the memory after the update of a list. An update that passes without a daemon does not make the machine forget it.
-func (m Memory) Remember(list List) (next Memory) {
+// Add adds the daemons of an update that is over.
+func (m *Memory) Add(list List) {
 	for _, d := range list {
-		isKnown := slices.Contains(m.Ran, d.Name)
-		if !d.isEnabled() || d.IsJob || (d.IsBroken && !isKnown) {
+		if !d.isEnabled() || d.IsJob || d.IsBroken {
 			continue
 		}
 
-		next.Ran = append(next.Ran, d.Name)
-		if d.IsNew && !isKnown {
-			next.New = append(next.New, d.Name)
+		if !d.IsNew {
+			m.New = slices.DeleteFunc(m.New, func(name string) bool { return name == d.Name })
+		}
+		if slices.Contains(m.Ran, d.Name) {
+			continue
+		}
+
+		m.Ran = append(m.Ran, d.Name)
+		if d.IsNew {
+			m.New = append(m.New, d.Name)
 		}
 	}
-	return next
 }
 
 // addMissing adds the daemons of Vouched that are enabled and down, and that a list lacks. One that somebody has stopped is only
@@ -39,9 +46,12 @@ func (m Machine) addMissing(ctx context.Context, list List, now time.Time) (List
 		if err != nil {
 			return nil, err
 		}
+		if list.Has(name) || !c.Load.IsLoaded() || !isDown(c.State()) {
+			continue
+		}
 
-		hasFinished := slices.Contains(m.Vouched.New, name) && c.HasEndedByItself() && c.ExitStatus == 0
-		if list.Has(name) || !c.Load.IsLoaded() || !isDown(c.State()) || hasFinished {
+		hasEndedCleanly := (c.HasEndedByItself() || c.HasExited()) && c.ExitStatus == 0
+		if (hasEndedCleanly && slices.Contains(m.Vouched.New, name)) || c.IsJob() || isGated(c) {
 			continue
 		}
 
@@ -67,7 +77,7 @@ func (m Machine) addMissing(ctx context.Context, list List, now time.Time) (List
 
 // hasDied reports whether a daemon is down although nobody has stopped it.
 func (m Machine) hasDied(ctx context.Context, c *systemd.Unit) (bool, error) {
-	if c.HasFailed() || c.HasEndedByItself() {
+	if c.HasFailed() || c.HasExited() || c.HasEndedByItself() {
 		return true, nil
 	}
 	return m.lacksRequirement(ctx, c)

@@ -78,8 +78,8 @@ func (m Machine) choose(ctx context.Context, d *Daemon, c *systemd.Unit, list Li
 		return postpone, nil
 	}
 
-	// Nobody may call an idle daemon in the soak, so only a start tries its new version.
-	isIdle := state == systemd.Idle && !c.StopsWhenUnneeded
+	// Nobody may call an idle daemon in the soak, so only a start tries its new version. One that was idle before stays so.
+	isIdle := state == systemd.Idle && !c.StopsWhenUnneeded && !d.IsIdle
 	if !c.Load.IsLoaded() || (!isDown(state) && !isIdle) {
 		return leaveAlone, nil
 	}

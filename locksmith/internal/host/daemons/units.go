@@ -182,6 +182,50 @@ func (m Machine) startsOnDemand(ctx context.Context, service *systemd.Unit) (boo
 	return m.hasAny(ctx, service.Triggers, func(trigger *systemd.Unit) bool { return !trigger.IsDown() && !trigger.HasElapsed() })
 }
 
+// waitingUnits returns the enabled sockets that wait for a connection, and the idle services that a connection can start.
+func (m Machine) waitingUnits(ctx context.Context) (names []string, _ error) {
+	sockets, err := m.Systemd.ListeningSockets(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the sockets: %w", err)
+	}
+
+	for _, name := range sockets {
+		socket, err := m.read(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+
+		isEnabled, err := m.isEnabled(ctx, socket)
+		if err != nil {
+			return nil, err
+		}
+		if !isEnabled {
+			continue
+		}
+
+		names = append(names, name)
+		for _, service := range socket.Activates {
+			isWaiting, err := m.isWaiting(ctx, service)
+			if err != nil {
+				return nil, err
+			}
+			if isWaiting {
+				names = append(names, service)
+			}
+		}
+	}
+	return names, nil
+}
+
+// isWaiting reports whether a service is idle, and demand can start it.
+func (m Machine) isWaiting(ctx context.Context, name string) (bool, error) {
+	c, err := m.read(ctx, name)
+	if err != nil || !c.Load.IsLoaded() || c.State() != systemd.Idle {
+		return false, err
+	}
+	return m.startsOnDemand(ctx, c)
+}
+
 // pullsInDrained reports whether the start of a service would start a daemon that the drain has stopped.
 func (m Machine) pullsInDrained(ctx context.Context, service *systemd.Unit, list List) (bool, error) {
 	dependencies := func(c *systemd.Unit) []string { return append(c.Dependencies(), c.Upholds...) }
