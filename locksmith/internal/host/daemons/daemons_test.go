@@ -516,13 +516,17 @@ func TestDaemonThatWaitsForAConnection(t *testing.T) {
 		want           daemons.Verdict
 	}{
 		"left alone":            {},
-		"gets a connection":     {update: func(n *night) { n.socket.Run(installedAt); n.app.Run(installedAt) }},
+		"gets a connection":     {update: func(n *night) { n.socket.Run(installedAt); n.app.Run(installedAt.Add(time.Second)) }},
 		"stopped":               {update: stopSocket, starts: socket},
 		"disabled":              {update: disableSocket, want: daemons.Verdict{Disabled: both}},
 		"disabled and stopped":  {update: all(disableSocket, stopSocket), want: daemons.Verdict{Dead: both}},
 		"fails on a connection": {update: breakApp, starts: app, want: daemons.Verdict{Dead: app}},
-		"could never start":     {before: all(requireLoader, failLoader)},
-		"was not enabled":       {before: disableSocket, update: stopSocket},
+		"fails, and gets the next one": {
+			update: func(n *night) { n.app.Run(judgedAt); n.app.LastResult = systemdtest.ExitCode }, want: daemons.Verdict{Crashing: app},
+		},
+		"exits, and gets the next one": {update: func(n *night) { n.app.Run(installedAt.Add(time.Second)); n.app.LastResult = systemdtest.Success }},
+		"could never start":            {before: all(requireLoader, failLoader)},
+		"was not enabled":              {before: disableSocket, update: stopSocket},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)

@@ -154,15 +154,19 @@ func isUnsettled(c *systemd.Unit, now time.Time) bool {
 	return isYoung || state == systemd.Starting || state == systemd.Stopping
 }
 
-// hasCrashed reports whether a service has yet to come back from a crash, or has done so later than since. With Restart=, a daemon
-// that keeps crashing is running at almost any moment.
+// hasCrashed reports whether a service has yet to come back from a crash, or has done so later than since. With Restart= or a busy
+// socket, a daemon that keeps crashing is running at almost any moment.
 func (m Machine) hasCrashed(ctx context.Context, c *systemd.Unit, since time.Time) bool {
 	state := c.State()
 	isRecent := state == systemd.Starting || (state == systemd.Running && c.ActiveSince.After(since))
-	if c.Restarts > 0 && isRecent {
-		return !c.IsEndByDesign(m.Systemd.LastResult(ctx, c.ID))
+	if !isRecent || (c.Restarts == 0 && !hasSocket(c)) {
+		return state == systemd.Crashed
 	}
-	return state == systemd.Crashed
+
+	// systemd does not count the starts by a socket, so only the journal tells whether there was an earlier run.
+	last := m.Systemd.LastResult(ctx, c.ID)
+	hasEndedBefore := c.Restarts > 0 || last != systemd.Result{}
+	return hasEndedBefore && !c.IsEndByDesign(last)
 }
 
 // runsElsewhere reports whether this machine stands by for an elected service, or takes no part in its election.

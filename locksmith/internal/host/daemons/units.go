@@ -54,8 +54,12 @@ func (m Machine) isDaemon(ctx context.Context, c *systemd.Unit, startsAtBoot boo
 
 // isSession reports whether a service ends with a login or with a connection.
 func isSession(c *systemd.Unit) bool {
-	hasSocket := slices.ContainsFunc(c.Triggers, func(unit string) bool { return strings.HasSuffix(unit, ".socket") })
-	return strings.HasPrefix(c.ID, "user@") || (hasSocket && strings.Contains(c.ID, "@") && !c.IsWanted())
+	return strings.HasPrefix(c.ID, "user@") || (hasSocket(c) && strings.Contains(c.ID, "@") && !c.IsWanted())
+}
+
+// hasSocket reports whether a connection starts a service.
+func hasSocket(c *systemd.Unit) bool {
+	return slices.ContainsFunc(c.Triggers, func(unit string) bool { return strings.HasSuffix(unit, ".socket") })
 }
 
 func (m Machine) usesLock(ctx context.Context, c *systemd.Unit) (bool, error) {
