@@ -78,7 +78,7 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 		group = &v.Disabled
 	case hasCrashed, !d.IsWorker && c.State() == systemd.Pausing && c.LastRun < minRun:
 		group = &v.Restarting
-	case isUnsettled(c, now):
+	case isUnsettled(d, c, now):
 		group = &v.Unsettled
 	default:
 		return nil
@@ -143,9 +143,9 @@ func (m Machine) isDead(ctx context.Context, c *systemd.Unit) (bool, error) {
 	return !canStart, err
 }
 
-// isUnsettled leaves out a daemon that systemd has restarted, because a worker may never run for long.
-func isUnsettled(c *systemd.Unit, now time.Time) bool {
-	if c.Restarts > 0 {
+// isUnsettled leaves out a daemon that Restart= or its socket starts again and again, because a worker may never run for long.
+func isUnsettled(d *Daemon, c *systemd.Unit, now time.Time) bool {
+	if c.Restarts > 0 || (d.IsWorker && hasSocket(c)) {
 		return false
 	}
 

@@ -31,7 +31,7 @@ type Daemon struct {
 	IsElected    bool `json:"elected,omitempty"` // only lock-leader@ or lock-timer@ may start it
 	IsBroken     bool `json:"broken,omitempty"`  // it had failed or was crashing, so it is neither started nor judged
 	IsFlaky      bool `json:"flaky,omitempty"`   // it crashed now and then
-	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it
+	IsWorker     bool `json:"worker,omitempty"`  // systemd restarted it, or its socket started it for short runs
 	IsNew        bool `json:"new,omitempty"`     // only the installation has started it, so it may be meant to end
 	IsJob        bool `json:"job,omitempty"`     // it has a timer
 	IsIdle       bool `json:"idle,omitempty"`    // it waited for a connection, and Start leaves it so
@@ -148,7 +148,8 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		runs := state == systemd.Running || state == systemd.Pausing || d.IsIdle
 		d.IsBroken = !runs || m.hasCrashed(ctx, c, now.Add(-crashLoopTime))
 		d.IsFlaky = m.hasCrashed(ctx, c, now.Add(-flakyTime))
-		d.IsWorker = c.Restarts > 0 || state == systemd.Pausing
+		hasShortRuns := d.IsIdle || c.ActiveSince.After(now.Add(-crashLoopTime))
+		d.IsWorker = c.Restarts > 0 || state == systemd.Pausing || (hasSocket(c) && hasShortRuns)
 		d.IsDrained = !d.IsIdle
 		if d.IsBroken && d.isEnabled() && !d.IsJob && slices.Contains(m.Vouched.Ran, d.Name) {
 			d.HadFailed, d.IsBroken, d.IsFlaky = true, false, false
