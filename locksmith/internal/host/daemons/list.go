@@ -40,7 +40,7 @@ type Daemon struct {
 
 	// HadFailed says that it had died or was crashing, and counts all the same: see [Memory].
 	HadFailed bool `json:"had_failed,omitempty"`
-	// WasStopped says that it ran in the last update of a canary, and that somebody has stopped it since. IsBroken is set too.
+	// WasStopped says that it ran in an earlier update of a canary, and that systemd has stopped it since. IsBroken is set too.
 	WasStopped bool `json:"was_stopped,omitempty"`
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
 	// somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.

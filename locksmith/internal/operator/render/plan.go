@@ -72,7 +72,7 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 	printDamage(w, p.Damaged)
 	printMachines(w, p.Machines, all)
 	if count[plan.Missing] > 0 {
-		fmt.Fprintf(w, "\nIf a missing machine is gone for good, run: locksmithctl --group %s forget HOST\n", shell.Word(p.Group))
+		fmt.Fprintf(w, "\nIf a missing machine will not return, run: locksmithctl --group %s forget HOST\n", shell.Word(p.Group))
 	}
 	if count[plan.Missing] > 0 && !p.Policy.CountMissing {
 		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group %s policy --count-missing\n", shell.Word(p.Group))
