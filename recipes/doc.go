@@ -15,8 +15,10 @@
 //	err = recipes.Lead(ctx, client, "scheduler", address, work)      // one leader, which others find with Leader
 //	ran, err := recipes.RunOnce(ctx, client, "cleanup", today, work) // one run, although every host starts it
 //
-// A [Locker] gives them options, such as a try, a limit on the wait, or events for metrics. The directory examples has a
-// complete program for each. The rest of this page is for programs that need other recipes.
+// RunOnce skips the work, and reports false, if some host has already run it for that scheduled time.
+//
+// A [Locker] gives these calls options, such as a try, a limit on the wait, or events for metrics. The directory examples
+// has a complete program for each. The rest of this page is for programs that need other recipes.
 //
 // # Which call do I need?
 //
