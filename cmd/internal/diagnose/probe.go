@@ -46,7 +46,7 @@ func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
 
 	greeting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return adviseTLS(handshake(greeting, conn, Address(endpoint)))
+	return adviseTLS(handshake(greeting, conn))
 }
 
 // Dial connects to an endpoint as a client does. secure is as for Probe, and protocol is offered in the TLS handshake, which
@@ -67,15 +67,27 @@ func Dial(ctx context.Context, endpoint string, secure *tls.Config, protocol str
 	return tls.Client(conn, config), nil
 }
 
-// ProbeAll probes endpoints. It returns those that answer, and what is wrong with the others.
+// ProbeAll probes endpoints. It returns those that answer, and what is wrong with the others. A problem that several
+// endpoints share is told once.
 func ProbeAll(ctx context.Context, endpoints []string, secure *tls.Config) (answering []string, problems string) {
 	var all []string
+	affected := map[string][]string{}
 	for _, endpoint := range endpoints[:min(maxProbes, len(endpoints))] {
-		if err := Probe(ctx, endpoint, secure); err != nil {
-			all = append(all, fmt.Sprintf("%s: %v", endpoint, err))
-		} else {
+		err := Probe(ctx, endpoint, secure)
+		if err == nil {
 			answering = append(answering, endpoint)
+			continue
 		}
+
+		problem := err.Error()
+		if affected[problem] == nil {
+			all = append(all, problem)
+		}
+		affected[problem] = append(affected[problem], endpoint)
+	}
+
+	for i, problem := range all {
+		all[i] = strings.Join(affected[problem], ", ") + ": " + problem
 	}
 	return answering, strings.Join(all, "; ")
 }
@@ -152,8 +164,8 @@ const clientPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00
 
 var errNeedsTLS = errors.New("the server does not accept connections without TLS")
 
-// handshake starts HTTP/2 with the server at address and reads the first byte of the response.
-func handshake(ctx context.Context, conn net.Conn, address string) error {
+// handshake starts HTTP/2 with the server, and reads the first byte of the response.
+func handshake(ctx context.Context, conn net.Conn) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) }) // it fails only for a closed connection
 	defer stop()
 
@@ -166,7 +178,8 @@ func handshake(ctx context.Context, conn net.Conn, address string) error {
 		return errors.New("the server accepts the connection but does not answer")
 	}
 	if _, encrypted := conn.(*tls.Conn); !encrypted && (err != nil || first[0] != 0) {
-		return fmt.Errorf("%w: write https://%s and give its CA; if the cluster has a secret, give --credentials or --secret-file, or be root on a member", errNeedsTLS, address)
+		return fmt.Errorf("%w: give --credentials or --secret-file, or be root on a member. "+
+			"If the cluster has certificates of its own, write https:// and give its CA", errNeedsTLS)
 	}
 	return err
 }

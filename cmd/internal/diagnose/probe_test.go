@@ -36,7 +36,7 @@ func TestProbe(t *testing.T) {
 		{secure.URL, trusting, ""},
 		{"127.0.0.1:1", nil, "connection refused"},
 		{"https://" + plain, nil, "write http://"},
-		{strings.TrimPrefix(secure.URL, "https://"), nil, "without TLS: write https://"},
+		{strings.TrimPrefix(secure.URL, "https://"), nil, "without TLS: give --credentials"},
 		{secure.URL, nil, "--cacert"},
 		{strict.URL, trusting, "--cert and --key"},
 		{"http:/typo", nil, "unknown port"},
@@ -51,6 +51,25 @@ func TestProbe(t *testing.T) {
 		case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
 			t.Errorf("Probe(%s) = %v, want %q", c.endpoint, err, c.want)
 		}
+	}
+}
+
+func TestSharedProblemIsToldOnce(t *testing.T) {
+	var endpoints []string
+	for range 2 {
+		server := httptest.NewTLSServer(http.NotFoundHandler())
+		defer server.Close()
+		endpoints = append(endpoints, server.Listener.Addr().String())
+	}
+
+	patient := WithProbeTimeout(t.Context(), time.Minute)
+	_, problems := ProbeAll(patient, []string{endpoints[0], "127.0.0.1", endpoints[1]}, nil)
+	want := strings.Join(endpoints, ", ") + ": " + errNeedsTLS.Error()
+	if !strings.HasPrefix(problems, want) || strings.Count(problems, errNeedsTLS.Error()) != 1 {
+		t.Errorf("the problems are %q, want %q once", problems, want)
+	}
+	if !strings.Contains(problems, "; 127.0.0.1: the port is missing") {
+		t.Errorf("the problems %q lack that of the other endpoint", problems)
 	}
 }
 

@@ -50,7 +50,7 @@ func TestProxies(t *testing.T) {
 		}
 		conn, err := dialThrough(t.Context(), u, server)
 		if err == nil {
-			err = handshake(t.Context(), conn, server)
+			err = handshake(t.Context(), conn)
 			conn.Close()
 		}
 		switch {
