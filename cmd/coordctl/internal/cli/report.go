@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -47,6 +48,9 @@ func Report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 	}
 	if !errors.Is(err, exit.ErrReported) {
 		text, advice := ErrorText(err), Advise(err)
+		if advice != "" {
+			text = plainTimeout(text)
+		}
 		fmt.Fprintln(stderr, "Error:", text)
 		for _, hint := range []string{advice, diagnose.Advise(err), environment.Origins(flags, text+" "+advice)} {
 			if hint != "" {
@@ -55,6 +59,18 @@ func Report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 		}
 	}
 	return exit.Code(err)
+}
+
+// plainTimeout rewords an error about an expired deadline, whose cause the hint gives. Go's words stay where they are
+// the whole text: etcdctl prints that, and scripts look for it.
+func plainTimeout(text string) string {
+	goWords := context.DeadlineExceeded.Error()
+	if text == goWords || !strings.Contains(text, goWords) {
+		return text
+	}
+
+	text, _, _ = strings.Cut(text, ": connection error: desc = ") // gRPC's account of its last dial
+	return strings.ReplaceAll(text, goWords, "timed out")
 }
 
 // Advise returns the advice of an error, or advice for errors with etcd's own texts, which contain none.
@@ -110,7 +126,7 @@ func Advise(err error) string {
 		{recipes.ErrPartiesDiffer, "all parties of a barrier must give the same --parties"},
 		{recipes.ErrNoLatch, "create the latch first: coordctl latch set NAME COUNT"},
 		{recipes.ErrLatchCount, "to change the count, delete the latch first: coordctl latch delete NAME"},
-		{rpctypes.ErrTimeout, "the members did not agree in time: most of them must run; `coordctl member list --consistency s` lists them"},
+		{rpctypes.ErrTimeout, "the members did not agree in time: most of them must run; `coordctl status` names those that are missing"},
 	} {
 		if storeerr.Is(err, a.err) {
 			return a.advice

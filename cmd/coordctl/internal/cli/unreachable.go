@@ -18,7 +18,8 @@ import (
 )
 
 // NoLeaderAdvice is the hint for a member without a leader.
-const NoLeaderAdvice = "the server reaches no leader: it is cut off, or most members are down or cannot reach each other; `coordctl member list --consistency s` lists them, and `coordctl member plan` says who is missing, or has another secret"
+const NoLeaderAdvice = "the member has no leader, because most members are down or it cannot reach them; " +
+	"`coordctl status` names those that are missing"
 
 const interruptedAdvice = "a member is down or slow, or it starts or stops; a change may still take effect; `coordctl endpoint health --cluster` checks the members"
 

@@ -33,8 +33,8 @@ Without a majority, it shows who is missing, who has the newest data, whether th
 				return showPlan(r, plan, nil)
 			}
 		}
-		if err = r.Explain(err); err != nil && cli.Advise(err) == cli.NoLeaderAdvice { // that advice names this command
-			return exit.WithAdvice(err, "the server reaches no leader, and needs a few seconds to look for the others; allow more time with --command-timeout")
+		if err = r.Explain(err); err != nil && cli.Advise(err) == cli.NoLeaderAdvice { // status would send the user back here
+			return exit.WithAdvice(err, "the member has no leader, and needs a few seconds to look for the others; allow more time with --command-timeout")
 		}
 		return err
 	},
