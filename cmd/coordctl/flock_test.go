@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,6 +22,8 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/fence"
 )
 
 // Ctrl-C, Ctrl-Z and Ctrl-backslash, by their names in stty.
@@ -318,6 +321,17 @@ func TestRunOnATerminalAwaitsTheGroup(t *testing.T) {
 		"$LOCKED sh -c '(while kill -0 $$; do sleep 0.1; done; ./password) & exit 7'\n", "Password:",
 		"yes\n", "got:yes", "", "[7]",
 	})
+}
+
+func TestRunOnATerminalSaysThatItWaits(t *testing.T) {
+	t.Parallel()
+	s := startUserShell(t, "coordctl run --lock job --")
+
+	testenv.Must(t, recipes.WithLock(t.Context(), s.client, "job", func(context.Context, fence.Token) error {
+		s.play(dialog{"$LOCKED sh -c 'exit 7'\n", "coordctl: waiting for the lock job; "})
+		return nil
+	}))
+	s.expect("[7]")
 }
 
 // TestStoppedJobDoesNotOutliveItsLock has a command that stops its job at once, and itself works on.

@@ -172,7 +172,7 @@ func testLostLockKillsTheCommand(t *testing.T, ours *tool, c *clientv3.Client) {
 			if code := b.end(t); code != exit.Failure {
 				t.Errorf("exit code %d, want %d", code, exit.Failure)
 			}
-			if text := b.stderr.String(); !strings.Contains(text, "lost what was held: ") || !strings.Contains(text, "killed sh") {
+			if text := b.stderr.String(); !strings.Contains(text, "Error: lost the lock ") || !strings.Contains(text, "killed sh") {
 				t.Errorf("stderr does not report the lost lock: %s", text)
 			}
 		})

@@ -182,7 +182,7 @@ func TestRunKillsTheGroupOfALostLock(t *testing.T) {
 			if code := b.end(t); code != exit.Lost {
 				t.Errorf("exit code %d, want %d", code, exit.Lost)
 			}
-			if text := b.stderr.String(); !strings.Contains(text, "lost what was held: ") || !strings.Contains(text, "; killed sh") {
+			if text := b.stderr.String(); !strings.Contains(text, "Error: lost the lock ") || !strings.Contains(text, "; killed sh") {
 				t.Errorf("stderr does not report the lost lock: %s", text)
 			}
 		})

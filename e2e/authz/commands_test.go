@@ -51,7 +51,7 @@ var commands = []command{
 	{"app", "coordctl lease revoke $id", outcome{}},
 	{"app", "coordctl lock app/lock true", outcome{}},
 	{"app", "coordctl run --lock app/run -- coordctl locks ask app/run --reason test", outcome{}},
-	{"app", "coordctl run --lock app/broken -- coordctl locks break app/broken --reason test --force", outcome{fails: "lost what was held"}},
+	{"app", "coordctl run --lock app/broken -- coordctl locks break app/broken --reason test --force", outcome{fails: "lost the lock app/broken"}},
 	{"app", "coordctl locks", outcome{}},
 	{"app", "coordctl run --lock app/job --schedule daily true", outcome{}},
 	{"app", "coordctl jobs", outcome{}},

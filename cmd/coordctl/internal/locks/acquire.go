@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
+	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -15,7 +16,9 @@ import (
 func (o *runOptions) withHold(r request, f func(request, *recipes.Hold) error) error {
 	var hold *recipes.Hold
 	acquire := func(r request) (err error) {
+		stopAnnouncing := o.announceWait(r)
 		hold, err = o.takeOrWarn(r)
+		stopAnnouncing()
 		if errors.Is(err, recipes.ErrLocked) {
 			return exit.WithCode(exit.NotAcquired, fmt.Errorf("%s is not free", o.lock))
 		}
@@ -26,6 +29,22 @@ func (o *runOptions) withHold(r request, f func(request, *recipes.Hold) error) e
 	}
 	w := wait{ttlSeconds: o.ttlSeconds, timeout: o.timeout, late: o.lock + " was not free", until: acquire, giveUp: o.giveUpIfStale}
 	return r.holdingAfter(w, func(r request) error { return f(r, hold) })
+}
+
+// quietWait is how long a command waits for its turn before it says so.
+const quietWait = 2 * time.Second
+
+// announceWait tells a person at a terminal why nothing happens, unless stop is called soon. A script gets no such
+// line: waiting is routine there, and cron mails all output.
+func (o *runOptions) announceWait(r request) (stop func()) {
+	if !logging.IsTerminal(r.Stderr) {
+		return func() {}
+	}
+
+	timer := time.AfterFunc(quietWait, func() {
+		r.Notef("coordctl: waiting for the %s; `coordctl locks` shows who holds it", o.resourceName())
+	})
+	return func() { timer.Stop() }
 }
 
 // renewalPoll is the delay between two checks of awaitRenewal.

@@ -99,12 +99,12 @@ func (c *child) run(hold *recipes.Hold) error {
 	}
 	switch {
 	case result.Action != supervisor.None:
-		return fmt.Errorf("%w: %w; %v %s", errLost, whyEnded(hold, result), result.Action, c.Args[0])
+		return fmt.Errorf("%w; %v %s", lost(c.options.resourceName(), whyEnded(hold, result)), result.Action, c.Args[0])
 	case supervisorDied:
 		return exit.WithCode(exit.SignalBase+int(syscall.SIGKILL), fmt.Errorf("%w; killed %s", err, c.Args[0]))
 	case result.Status.ExitStatus() == 0 && hold != nil:
 		if why := unreportedLoss(hold); why != nil {
-			return fmt.Errorf("%w: %w; that was before the end of %s", errLost, why, c.Args[0])
+			return fmt.Errorf("%w; that was before the end of %s", lost(c.options.resourceName(), why), c.Args[0])
 		}
 	}
 	c.finished = !c.yielded && !result.Interrupted
@@ -199,10 +199,10 @@ func whyEnded(hold *recipes.Hold, result supervisor.Result) error {
 
 // whyLostOr returns why the hold has ended or, if its context does not say that yet, the fallback.
 func whyLostOr(hold *recipes.Hold, fallback error) error {
-	if why := whyLost(hold); why != nil {
-		return why
+	if cause := context.Cause(hold.Context()); cause != nil {
+		return whyLost(hold, cause)
 	}
-	return fallback
+	return whyLost(hold, fallback)
 }
 
 // Bounds of how long before a hold may expire the child gets KILL. That covers the time that the kernel needs, and

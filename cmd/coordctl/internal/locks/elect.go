@@ -72,10 +72,11 @@ func lead(r request, ttlSeconds int64, etcdLayout, yield bool) error {
 	}
 	w := wait{ttlSeconds: ttlSeconds, timeout: noTimeout, until: campaign}
 	return withEtcdctlCode(r.holdingAfter(w, func(r request) error {
-		if err := showHeld(r.Request, cmp.Or(leadership.EtcdKey(), leadership.Key())); err != nil {
+		resource := "leadership of " + r.Args[0]
+		if err := showHeld(r.Request, resource, cmp.Or(leadership.EtcdKey(), leadership.Key())); err != nil {
 			return err
 		}
-		return awaitEnd(r, leadership.Hold(), yield)
+		return awaitEnd(r, resource, leadership.Hold(), yield)
 	}))
 }
 

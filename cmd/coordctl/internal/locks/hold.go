@@ -88,12 +88,17 @@ func checkTTL(seconds int64) error {
 	return nil
 }
 
-// errLost begins the error of a hold that was lost, or was about to be lost while a command ran.
-var errLost = errors.New("lost what was held")
+// errLost matches the error of a hold that was lost, or was about to be lost while a command ran.
+var errLost = errors.New("lost")
 
-// awaitEnd waits until the request's context ends, which is no error, or the hold ends. It prints who asks for a release;
-// with yield, it then returns.
-func awaitEnd(r request, h *recipes.Hold, yield bool) error {
+// lost returns the error for the loss of a resource such as "lock report".
+func lost(resource string, why error) error {
+	return fmt.Errorf("%w the %s: %w", errLost, resource, why)
+}
+
+// awaitEnd waits until the request's context ends, which is no error, or the hold of the resource ends. It prints who
+// asks for a release; with yield, it then returns.
+func awaitEnd(r request, resource string, h *recipes.Hold, yield bool) error {
 	for askedFor := h.ReleaseAsked(); ; {
 		select {
 		case <-r.Ctx.Done():
@@ -103,7 +108,7 @@ func awaitEnd(r request, h *recipes.Hold, yield bool) error {
 			if errors.Is(r.owner.Valid(), recipes.ErrSessionExpired) {
 				r.owner.Detach()
 			}
-			return fmt.Errorf("%w: %w", errLost, whyLost(h))
+			return lost(resource, whyLost(h, context.Cause(h.Context())))
 		case <-askedFor:
 			askedFor = nil
 			printReleaseRequest(r.Stderr, h.Asker())
@@ -114,14 +119,20 @@ func awaitEnd(r request, h *recipes.Hold, yield bool) error {
 	}
 }
 
-// whyLost returns why the hold has ended, or nil if it has not. A client that breaks a lock first asks for its release,
-// with a reason.
-func whyLost(h *recipes.Hold) error {
-	why := context.Cause(h.Context())
-	if asker := h.Asker(); asker != nil && errors.Is(why, recipes.ErrKeyDeleted) {
-		return fmt.Errorf("it was broken: %w (%s)", why, asked(new(output.Text), *asker))
+// whyLost puts the library's error about the end of a hold into an operator's words. A client that breaks a lock first
+// asks for its release, with a reason.
+func whyLost(h *recipes.Hold, err error) error {
+	switch asker := h.Asker(); {
+	case errors.Is(err, recipes.ErrKeyDeleted) && asker != nil:
+		return fmt.Errorf("it was broken (%s)", asked(new(output.Text), *asker))
+	case errors.Is(err, recipes.ErrKeyDeleted):
+		return errors.New("its key was deleted from the store")
+	case errors.Is(err, recipes.ErrSessionExpired):
+		return errors.New("the cluster has not renewed the session in time")
+	case errors.Is(err, recipes.ErrLeaseGone):
+		return errors.New("its lease has expired, or was revoked")
 	}
-	return why
+	return err
 }
 
 // printReleaseRequest prints who asks for the release of the hold.
@@ -130,10 +141,10 @@ func printReleaseRequest(stderr io.Writer, asker *recipes.Holder) {
 }
 
 // showHeld prints the key of a hold, as etcdctl does.
-func showHeld(r cli.Request, key string) error {
+func showHeld(r cli.Request, resource, key string) error {
 	resp, err := recipes.Hedge(r.Ctx, r.Client, func(ctx context.Context) (*clientv3.GetResponse, error) { return r.Get(ctx, key) })
 	if err == nil && len(resp.Kvs) == 0 {
-		err = fmt.Errorf("%w: the key %s is gone", errLost, key)
+		err = lost(resource, fmt.Errorf("the key %s is gone", key))
 	}
 	return r.PrintUnless(output.Range((*pb.RangeResponse)(resp)), err)
 }

@@ -67,14 +67,14 @@ func (o *runOptions) holdLock(r request, hold *recipes.Hold) (err error) {
 	case len(r.Args) > 1:
 		return o.runLocked(r, hold)
 	case o.etcdLayout:
-		err = showHeld(r.Request, hold.Key())
+		err = showHeld(r.Request, o.resourceName(), hold.Key())
 	default:
 		err = r.Print(holdResult(hold))
 	}
 	if err != nil {
 		return err
 	}
-	return awaitEnd(r, hold, o.yield)
+	return awaitEnd(r, o.resourceName(), hold, o.yield)
 }
 
 // runLocked runs a command as etcdctl does. Standard input is passed on only if it is a terminal, so that a script that

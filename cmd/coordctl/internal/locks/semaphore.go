@@ -112,5 +112,5 @@ func (o *runOptions) holdSlots(r request, hold *recipes.Hold) error {
 	if err := r.Print(holdResult(hold)); err != nil {
 		return err
 	}
-	return exit.WithCode(exit.Lost, awaitEnd(r, hold, o.yield))
+	return exit.WithCode(exit.Lost, awaitEnd(r, o.resourceName(), hold, o.yield))
 }

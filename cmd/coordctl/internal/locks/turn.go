@@ -25,7 +25,7 @@ const noTimeout time.Duration = -1
 const minFirstAnswer = time.Second
 
 // errInterrupted is the error of a wait that a signal has ended.
-var errInterrupted = errors.New("interrupted while waiting for its turn")
+var errInterrupted = errors.New("interrupted while waiting")
 
 // wait is how a command waits for its turn.
 type wait struct {
