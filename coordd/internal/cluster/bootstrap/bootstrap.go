@@ -18,6 +18,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -298,5 +299,10 @@ func explain(err error) string {
 	if why := peer.TLSFailure(err); why != "" {
 		return why
 	}
-	return status.Convert(err).Message()
+
+	text := status.Convert(err).Message()
+	if refused := syscall.ECONNREFUSED.Error(); strings.Contains(text, refused) { // gRPC keeps only the text of a failed dial
+		return refused
+	}
+	return text
 }
