@@ -41,7 +41,7 @@ func (o *object) readDisagreements(ctx context.Context) (warnings []error) {
 		}
 	}
 	for _, kind := range o.readOtherKindsInUse(ctx) {
-		warnings = append(warnings, fmt.Errorf("%w: the %s %q is separate from the %s of that name", ErrKindDiffers, o.what, o.name(), kind))
+		warnings = append(warnings, fmt.Errorf("%w: the %s %q may run beside the %s of that name", ErrKindDiffers, o.what, o.name(), kind))
 	}
 	return warnings
 }
