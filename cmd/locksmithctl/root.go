@@ -79,6 +79,7 @@ func newRootCommand(environ []string, args ...string) *cobra.Command {
 		newMembersCommand(s), linuxOnly(newRebootCommand(s)), linuxOnly(newSendNeedRebootCommand(s)))
 	addGroup(root, "serve", "Serve Zincati:", newServeCommand(s))
 	addGroup(root, "services", "Run, restart and start services:", newServiceCommand(s), linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
+	explainArguments(root)
 	s.completeFlags(root)
 	environment.AddAliases(root)
 	manpages.AddCommand(root)
