@@ -29,7 +29,10 @@ func TestWaitingMachineIsQuoted(t *testing.T) {
 	save := "snapshot save " + filepath.Join(t.TempDir(), "saved.db")
 	for _, line := range []string{"get a", "put a b", "member plan", "member list", "endpoint health", "endpoint status", "--user u:p get a", save} {
 		code, _, stderr := runLine(t, flags+" "+line)
-		if code == 0 || !strings.Contains(stderr, "no answer from http://127.0.0.1:1 (connection refused)") || !strings.Contains(stderr, advice) {
+		if line == "get a" && strings.Contains(stderr, "desc = ") {
+			t.Errorf("%s shows gRPC's words:\n%s", line, stderr)
+		}
+		if code == 0 || !strings.Contains(stderr, "no answer from http://127.0.0.1:1 ") || !strings.Contains(stderr, advice) {
 			t.Errorf("%s: exit code %d:\n%s", line, code, stderr)
 		}
 	}

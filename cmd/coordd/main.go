@@ -27,6 +27,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/health"
 	"github.com/coordd/coordd/cmd/internal/help"
 	"github.com/coordd/coordd/cmd/internal/manpages"
+	"github.com/coordd/coordd/cmd/internal/plain"
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/setting"
@@ -349,7 +350,7 @@ func serveOnce(ctx context.Context, cfg coordd.Config, logs *logs) ([]coordd.Soc
 		case <-poll:
 			reason := server.Waits()
 			if reason != waits && reason != "" {
-				notify(logs.Logger, "STATUS=waiting for its cluster: "+strings.ReplaceAll(reason, "\n", "; "))
+				notify(logs.Logger, "STATUS=waiting for its cluster: "+strings.ReplaceAll(plain.Text(reason), "\n", "; "))
 			} else if reason != waits && ready == nil {
 				notify(logs.Logger, "STATUS=serving")
 			}

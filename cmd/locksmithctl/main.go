@@ -11,11 +11,11 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	_ "time/tzdata" // windows name time zones, and not every machine has their rules
 
 	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/cmd/internal/plain"
 	"github.com/coordd/coordd/locksmith/app"
 )
 
@@ -64,10 +64,9 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 		failed = &failure{text: err.Error(), hint: "Run 'locksmithctl help' for usage.", code: exitUsage}
 	}
 
-	text := strings.ReplaceAll(failed.text, context.DeadlineExceeded.Error(), "timed out") // Go's words mean nothing to an operator
-	for _, line := range []string{text, failed.hint, environment.Origins(root.PersistentFlags(), failed.text+" "+failed.hint)} {
+	for _, line := range []string{failed.text, failed.hint, environment.Origins(root.PersistentFlags(), failed.text+" "+failed.hint)} {
 		if line != "" {
-			fmt.Fprintln(stderr, line)
+			fmt.Fprintln(stderr, plain.Text(line))
 		}
 	}
 	return cmp.Or(failed.code, exitError)

@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/coordd/coordd/cmd/internal/plain"
 	"github.com/coordd/coordd/locksmith/app"
 )
 
@@ -17,7 +18,7 @@ prints each result. The exit code is 0 whatever the results are, and 1 if a sett
 The running agent does this, with its settings and in its sandbox. If there is none, if this user may not
 ask it, or if a flag or a variable gives a setting, check does it itself. The line "agent" says which.`,
 	}, environ, func(cmd *cobra.Command, agent *app.Agent) error {
-		return agent.Check(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+		return agent.Check(cmd.Context(), plain.Lines{To: cmd.OutOrStdout()}, cmd.ErrOrStderr())
 	})
 }
 

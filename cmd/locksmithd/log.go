@@ -12,6 +12,7 @@ import (
 	"github.com/coreos/go-systemd/v22/journal"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
+	"github.com/coordd/coordd/cmd/internal/plain"
 )
 
 // newLog writes to the journal if standard error leads there, and otherwise to standard
@@ -59,7 +60,7 @@ func (h *journalHandler) Handle(ctx context.Context, r slog.Record) error {
 			return slog.Attr{}
 		}
 		fields[strings.ToUpper(a.Key)] = a.Value.String()
-		return a
+		return plain.Attr(a) // the message is for people, and the fields are for programs
 	}})
 	if err := text.Handle(ctx, r); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"maps"
@@ -26,6 +27,12 @@ func TestJournalFields(t *testing.T) {
 	if !maps.Equal(fields, want) || priority != journal.PriWarning {
 		t.Errorf("the fields are %v with priority %d, want %v", fields, priority, want)
 	}
+
+	log.Warn("cannot read the policy", "error", context.DeadlineExceeded)
+	if want := `cannot read the policy error="timed out"`; message != want || fields["ERROR"] != context.DeadlineExceeded.Error() {
+		t.Errorf("the message is %q with the fields %v, want %q and the error as it is", message, fields, want)
+	}
+
 	for level, want := range map[slog.Level]journal.Priority{slog.LevelError: journal.PriErr, slog.LevelInfo: journal.PriInfo} {
 		if log.Log(t.Context(), level, ""); priority != want {
 			t.Errorf("level %s has priority %d, want %d", level, priority, want)

@@ -13,6 +13,7 @@ import (
 	_ "time/tzdata" // windows name time zones, and not every machine has their rules
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/plain"
 )
 
 func main() {
@@ -21,7 +22,7 @@ func main() {
 	// These must not end the agent when the reader of the log or the terminal goes away.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
 	if err := newCommand(os.Environ()).ExecuteContext(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, err)
+		fmt.Fprintln(os.Stderr, plain.Text(err.Error()))
 		if advice := diagnose.Advise(err); advice != "" {
 			fmt.Fprintln(os.Stderr, advice)
 		}

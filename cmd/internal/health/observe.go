@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/coordd/coordd/cmd/internal/plain"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/connection"
@@ -97,7 +98,7 @@ type unreachableError struct {
 func (e *unreachableError) add(endpoint string, err error) {
 	reason := endpoint + ": " + whyNoAnswer(storeerr.Status(err).Message())
 	if e.reasons = append(e.reasons, reason); e.waits == "" && storeerr.KindOf(err) == storeerr.Joining {
-		e.waits = endpoint + ": " + storeerr.Status(err).Message()
+		e.waits = endpoint + ": " + plain.Text(storeerr.Status(err).Message())
 	}
 }
 

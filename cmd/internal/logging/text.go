@@ -15,6 +15,8 @@ import (
 	"unicode"
 
 	"github.com/mattn/go-isatty"
+
+	"github.com/coordd/coordd/cmd/internal/plain"
 )
 
 // IsTerminal reports whether a reader or writer is a terminal.
@@ -70,7 +72,7 @@ func (t *terminal) Handle(ctx context.Context, r slog.Record) error {
 	return err
 }
 
-// attribute omits the attributes that Handle writes itself, and rounds durations.
+// attribute omits the attributes that Handle writes itself, rounds durations, and rewords errors.
 func attribute(groups []string, a slog.Attr) slog.Attr {
 	switch {
 	case len(groups) == 0 && (a.Key == slog.TimeKey || a.Key == slog.LevelKey || a.Key == slog.MessageKey):
@@ -78,7 +80,7 @@ func attribute(groups []string, a slog.Attr) slog.Attr {
 	case a.Value.Kind() == slog.KindDuration:
 		return slog.Duration(a.Key, round(a.Value.Duration()))
 	}
-	return a
+	return plain.Attr(a)
 }
 
 // round keeps the first four digits of a duration.

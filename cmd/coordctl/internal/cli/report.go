@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/cmd/internal/plain"
 	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
@@ -48,29 +49,17 @@ func Report(stderr io.Writer, err error, flags *pflag.FlagSet) int {
 	}
 	if !errors.Is(err, exit.ErrReported) {
 		text, advice := ErrorText(err), Advise(err)
-		if advice != "" {
-			text = plainTimeout(text)
+		if text != context.DeadlineExceeded.Error() { // etcdctl prints these words alone, and scripts look for them
+			text = plain.Text(text)
 		}
 		fmt.Fprintln(stderr, "Error:", text)
 		for _, hint := range []string{advice, diagnose.Advise(err), environment.Origins(flags, text+" "+advice)} {
 			if hint != "" {
-				fmt.Fprintln(stderr, "Hint:", hint)
+				fmt.Fprintln(stderr, "Hint:", plain.Text(hint))
 			}
 		}
 	}
 	return exit.Code(err)
-}
-
-// plainTimeout rewords an error about an expired deadline, whose cause the hint gives. Go's words stay where they are
-// the whole text: etcdctl prints that, and scripts look for it.
-func plainTimeout(text string) string {
-	goWords := context.DeadlineExceeded.Error()
-	if text == goWords || !strings.Contains(text, goWords) {
-		return text
-	}
-
-	text, _, _ = strings.Cut(text, ": connection error: desc = ") // gRPC's account of its last dial
-	return strings.ReplaceAll(text, goWords, "timed out")
 }
 
 // Advise returns the advice of an error, or advice for errors with etcd's own texts, which contain none.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/cmd/internal/plain"
 	"github.com/coordd/coordd/coordd/secret"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/human"
@@ -78,7 +79,7 @@ func (r Request) SayWhyWaiting(why string) {
 		return
 	}
 	if last := r.lastWaitReason.Swap(&why); last == nil || *last != why {
-		r.Notef("Warning: still waiting for an answer: %s", why)
+		r.Notef("Warning: still waiting for an answer: %s", plain.Text(why))
 	}
 }
 

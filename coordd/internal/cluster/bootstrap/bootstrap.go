@@ -18,7 +18,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -299,10 +298,5 @@ func explain(err error) string {
 	if why := peer.TLSFailure(err); why != "" {
 		return why
 	}
-
-	text := status.Convert(err).Message()
-	if refused := syscall.ECONNREFUSED.Error(); strings.Contains(text, refused) { // gRPC keeps only the text of a failed dial
-		return refused
-	}
-	return text
+	return status.Convert(err).Message()
 }
