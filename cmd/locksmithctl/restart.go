@@ -121,6 +121,8 @@ func (s *session) restartFailure(c *app.RestartRequest, err error) error {
 	f := &failure{text: "Error restarting " + c.Unit + ": " + err.Error(), hint: s.withheld}
 	if kept, ok := errors.AsType[*app.Error](err); ok {
 		f.hint = kept.Hint
+	} else if isLoginProblem(err) && !errors.Is(err, app.ErrNoSlot) {
+		f.hint = s.loginHint()
 	}
 	if errors.Is(err, app.ErrNoSlot) {
 		f.code = exitNotAcquired

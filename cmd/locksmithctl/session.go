@@ -246,9 +246,19 @@ func (s *session) explain(doing string, err error) error {
 		hint = diagnose.Advise(err)
 	}
 	if isLoginProblem(err) {
-		hint = strings.TrimSpace(hint + "\n" + s.withheld)
+		hint = strings.TrimSpace(hint + "\n" + s.loginHint())
 	}
 	return &failure{text: "Error " + doing + ": " + text, hint: hint}
+}
+
+// loginHint says why the session has no credentials, or returns "" if it has some.
+func (s *session) loginHint() string {
+	c := &s.client
+	if s.withheld != "" || c.Credentials != "" || c.SecretFile != "" || c.Username != "" || c.CertFile != "" {
+		return s.withheld
+	}
+	return "If the store is protected, this machine needs credentials: " +
+		"copy them to /etc/locksmith/credentials, or give --credentials."
 }
 
 // missingSecret returns "" unless the session cannot call the endpoints because they have no secret.

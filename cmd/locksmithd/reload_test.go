@@ -293,6 +293,19 @@ func TestCheckRunsInTheAgent(t *testing.T) {
 	}
 }
 
+func TestCheckAdvisesOnASilentStore(t *testing.T) {
+	f := follow(t, "", nil)
+	out, err := f.command("check", "--config", f.dir+"/own.yaml", "--machine-id=m2", "--endpoint=http://127.0.0.1:1",
+		"--set=store.timeout=1s", "--set=blockers.inhibitors=false", "--set=blockers.users.block=false", "--set=health.boot_complete=false")
+
+	if err != nil || !strings.Contains(out, "timed out") || strings.Contains(out, "context deadline") {
+		t.Errorf("check: %v, want plain words for the timeout in:\n%s", err, out)
+	}
+	if !strings.Contains(out, "copy them to /etc/locksmith/credentials") {
+		t.Errorf("check has no advice on credentials:\n%s", out)
+	}
+}
+
 func TestOnlyTheAgentsUserGetsThePassword(t *testing.T) {
 	f := follow(t, "", func(f *following) {
 		f.store = "store: {endpoints: ['" + f.endpoint + "'], username: machines, password: sesame}\n"

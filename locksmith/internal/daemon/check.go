@@ -33,17 +33,17 @@ const slowCheck = 5 * time.Second
 
 // Check has the running agent, or else this process, run all checks once. notes learns of a long wait.
 func Check(ctx context.Context, in config.Input, out, notes io.Writer) error {
+	slow := time.AfterFunc(slowCheck, func() {
+		fmt.Fprintf(notes, "Still checking: a command or the store is slow. This takes at most %v.\n", human.Duration(checkTimeout))
+	})
+	defer slow.Stop()
+
 	if in.HasOverrides() {
 		return checkHere(ctx, out, in, "a flag or a variable gives a setting")
 	}
 	limited, cancel := context.WithTimeout(ctx, checkTimeout+reloadTimeout)
 	defer cancel()
-	slow := time.AfterFunc(slowCheck, func() {
-		fmt.Fprintf(notes, "The agent is still checking: a command or the store is slow. This takes at most %v.\n",
-			human.Duration(checkTimeout))
-	})
 	report, err := control.Check(limited, in.Environ)
-	slow.Stop()
 	switch {
 	case err == nil:
 		return printReport(out, report)
@@ -173,6 +173,15 @@ func (p *agentSetup) checkUpdate(ctx context.Context, say func(what, format stri
 	}
 }
 
+// adviseOnSilence says what to do about a store that does not answer. A protected store answers no agent without credentials.
+func adviseOnSilence(s *config.Store) string {
+	if s.IsProtected() || s.Username != "" || s.CertFile != "" {
+		return "run 'coordctl status' on a member of the store, and check that this machine reaches it"
+	}
+	return "the agent has no credentials: if the store is protected, copy them to /etc/locksmith/credentials. " +
+		"Otherwise check store.endpoints, and that most members of the store run"
+}
+
 func (p *agentSetup) checkStore(ctx context.Context, say func(what, format string, args ...any), c *config.Config) {
 	if p.Group == nil {
 		say("slot", "not needed with strategy %s", c.Strategy)
@@ -197,6 +206,7 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 	}
 	if err != nil {
 		say("slot", "the store at %s does not answer: %v", strings.Join(c.Store.Endpoints, ", "), err)
+		say("slot", "%s", adviseOnSilence(&c.Store))
 		return
 	}
 	if warning, err := p.Group.CheckName(ctx); err != nil {

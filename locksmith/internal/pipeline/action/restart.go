@@ -147,7 +147,7 @@ func (m *Machine) site() *restart.Site {
 func (m *Machine) addRules(ctx context.Context, c *restart.Config) error {
 	switch err := m.site().AddRules(ctx, c); {
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("the store does not answer (%w); start it, or correct --endpoint", err)
+		return fmt.Errorf("the store does not answer (%w); check --endpoint, and that most of its members run", err)
 	case err != nil:
 		return fmt.Errorf("cannot find the member of the store on this machine; set --member: %w", err)
 	}
