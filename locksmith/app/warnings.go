@@ -51,7 +51,7 @@ func (c *Client) WarnIfEmpty(ctx context.Context, byHand bool) {
 		return
 	}
 	if others := groupsWithAgents(all); len(others) > 0 {
-		c.warn("group %s has no machines. These groups have: %s. For %s, run: %s",
+		c.warn("group %s has no machines. These groups have: %s. If you meant %s, run: %s",
 			c.Group.Name(), line.Few(others, ", ", maxGroupsShown), others[0], c.CommandFor(others[0]))
 	} else if !byHand {
 		c.warn("group %s has no machines: no agent has reported to this store under the prefix %s.", c.Group.Name(), c.Prefix)

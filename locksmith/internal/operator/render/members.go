@@ -47,7 +47,7 @@ func UnclaimedWarning(r *quorum.Roster) string {
 	}
 	effect := "a reboot can cost the quorum"
 	if r.Required {
-		effect = "machines wait"
+		effect = "machines that run no known member wait"
 	}
 	return fmt.Sprintf("Warning: no machine claims %s, so %s.\nFor each, set machine.store_member on its machine, or run "+
 		"'locksmithctl members claim' or 'locksmithctl members external'.\n", Few(names), effect)
