@@ -52,7 +52,7 @@ func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 	i := slices.IndexFunc(g.sessions, func(s *sharedSession) bool { return s.callers < maxSessionCallers })
 	if i < 0 {
 		i = len(g.sessions)
-		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, lockerSessionOptions(g.ttlSeconds))})
+		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, lockerSessionOptions(g.client, g.ttlSeconds))})
 	}
 	s := g.sessions[i]
 	s.callers++
@@ -86,14 +86,14 @@ func (g *callerGroup) close(ctx context.Context) {
 }
 
 // lockerSessionOptions returns the options of the sessions that a Locker opens.
-func lockerSessionOptions(ttlSeconds int64) *SessionOptions {
+func lockerSessionOptions(client *clientv3.Client, ttlSeconds int64) *SessionOptions {
 	return &SessionOptions{
 		TTLSeconds:  ttlSeconds,
 		GracePeriod: min(time.Duration(ttlSeconds)*time.Second/10, time.Second),
 		Warn:        func(warning error) { slog.Warn(warning.Error()) },
 		Notify: func(e Event) {
 			if e.Kind == sessionKind && e.After > outageSilence { // a shorter wait shows only an early deadline
-				slog.Warn("recipes: the store does not answer", "error", e.Err)
+				slog.Warn("recipes: the store does not answer", "endpoints", client.Endpoints(), "error", e.Err)
 			}
 		},
 	}

@@ -98,7 +98,7 @@ func (l Locker) Share(
 	defer stop()
 	call := &shareCall{Locker: l, name: name, shards: shards, work: f, stop: stop, running: make([]atomic.Pointer[shardWork], shards)}
 
-	options := lockerSessionOptions(cmp.Or(l.TTLSeconds, DefaultTTLSeconds))
+	options := lockerSessionOptions(client, cmp.Or(l.TTLSeconds, DefaultTTLSeconds))
 	options.Identity = l.Identity
 	options.Warn = nil // it would cost a read for each shard
 	err := Run(ctx, client, options, func(inSession context.Context, s *Session) error {
