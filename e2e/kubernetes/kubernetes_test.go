@@ -11,9 +11,10 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -21,14 +22,28 @@ import (
 func TestKubernetes(t *testing.T) {
 	t.Parallel()
 	p := startNode(t)
-	var all sync.WaitGroup // they mostly wait, so they run at the same time on any number of cores
+
+	// The tests mostly wait, so they run at the same time on any number of cores. But each pod requests CPU time, and a node with
+	// two cores has room for only so many clusters.
+	const maxClusters = 4
+	var all errgroup.Group
+	all.SetLimit(maxClusters)
+
 	for name, test := range map[string]func(*testing.T, *release){
 		"restarts": testRestarts, "volumes": testVolumes, "replicas": testReplicas, "backup": testBackup, "application": testApplication,
 		"waiting": testWaiting,
 	} {
-		all.Go(func() { t.Run(name, func(t *testing.T) { test(t, newRelease(t, p, name)) }) })
+		all.Go(func() error {
+			t.Run(name, func(t *testing.T) {
+				r := newRelease(t, p, name)
+				test(t, r)
+				r.run("delete statefulset,deployment,job --all")
+				r.run("delete pod --all --ignore-not-found") // waits until they have ended
+			})
+			return nil
+		})
 	}
-	all.Wait()
+	testenv.Must(t, all.Wait())
 }
 
 func testRestarts(t *testing.T, r *release) {
