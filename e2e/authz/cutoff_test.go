@@ -95,6 +95,10 @@ func TestCommandsAtACutOffMember(t *testing.T) {
 	if err == nil || !bytes.Contains(out, []byte("name it in --endpoints")) {
 		t.Errorf("a save that names no member: %v, want a failure with advice\n%s", err, out)
 	}
+	out, err = p.Command(t, harness.Coordctl, "--credentials", "admin", "get", "k").CombinedOutput()
+	if err == nil || !bytes.Contains(out, []byte("the member has no leader")) {
+		t.Errorf("a read with a login: %v, want a failure that names the missing leader\n%s", err, out)
+	}
 	if stdout, _, err := at.run(t, "coordctl secret status", time.Minute); err == nil {
 		t.Errorf("secret status succeeds:\n%s", stdout)
 	}

@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -111,18 +114,38 @@ func (s *Session) DiagnoseCluster(ctx context.Context) (why string) {
 	}
 	defer c.Close()
 	for _, endpoint := range answering {
-		ctx, cancel := context.WithTimeout(ctx, AdviceTimeout)
-		member, err := c.Status(ctx, endpoint)
-		cancel()
-		if err == nil && member.Leader != 0 {
+		switch err := checkLeader(ctx, c, endpoint); {
+		case err == nil:
 			return ""
-		} else if err == nil {
+		case storeerr.Is(err, rpctypes.ErrNoLeader):
 			why = NoLeaderAdvice
-		} else if IsJoining(err) {
+		case IsJoining(err):
 			why = endpoint + ": " + err.Error()
 		}
 	}
 	return why
+}
+
+// checkLeader returns nil if the member at an endpoint has a leader. It needs no login, which would fail without one:
+// a member refuses a call that requires a leader before it asks who calls.
+func checkLeader(ctx context.Context, c *clientv3.Client, endpoint string) error {
+	conn, err := c.Dial(endpoint)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	// c.Status would repeat the refused call until its deadline, and lose the reason.
+	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), AdviceTimeout)
+	defer cancel()
+	member, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
+	switch {
+	case storeerr.IsAccess(err):
+		return nil
+	case err == nil && member.GetLeader() == 0:
+		return rpctypes.ErrNoLeader
+	}
+	return err
 }
 
 // OutagePause is the delay between two tries while the cluster does not answer.
