@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -73,13 +74,27 @@ func (s *session) follow(environ []string) (err error) {
 		s.client.Credentials = environment.Folder(environ)
 	}
 	hasOwnAccess := s.client.Credentials != "" || s.client.SecretFile != ""
-	if !hasOwnAccess && !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, s.machine.Endpoints) {
-		if err := environment.SetBy(flags, "endpoint", strings.Join(s.machine.Endpoints, ","), "the settings of locksmithd"); err != nil {
-			return err
+	takesEndpoints := !hasOwnAccess && !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, s.machine.Endpoints)
+	if takesEndpoints {
+		s.client.Endpoints = s.machine.Endpoints
+	}
+	if s.withheld, err = s.machine.CompleteLogin(&s.client, flags.Changed("endpoint")); err != nil {
+		return s.explain("logging in", err)
+	}
+	if takesEndpoints {
+		return environment.SetBy(flags, "endpoint", strings.Join(s.machine.Endpoints, ","), s.endpointOrigin())
+	}
+	return nil
+}
+
+// endpointOrigin names the place where an operator changes the endpoints of this machine.
+func (s *session) endpointOrigin() string {
+	if s.client.Credentials != "" {
+		if folder, err := credentials.Read(s.client.Credentials); err == nil && slices.Equal(folder.Endpoints, s.machine.Endpoints) {
+			return filepath.Join(s.client.Credentials, credentials.EndpointsFile)
 		}
 	}
-	s.withheld, err = s.machine.CompleteLogin(&s.client, flags.Changed("endpoint"))
-	return s.explain("logging in", err)
+	return "the settings of locksmithd"
 }
 
 // namesAccess reports whether a flag, or its variable, says as whom to call, or rules out TLS.

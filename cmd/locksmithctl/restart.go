@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -122,7 +123,7 @@ func (s *session) restartFailure(c *app.RestartRequest, err error) error {
 	if kept, ok := errors.AsType[*app.Error](err); ok {
 		f.hint = kept.Hint
 	} else if isLoginProblem(err) && !errors.Is(err, app.ErrNoSlot) {
-		f.hint = s.loginHint()
+		f.hint = strings.TrimSpace(s.endpointProblems() + "\n" + s.loginHint())
 	}
 	if errors.Is(err, app.ErrNoSlot) {
 		f.code = exitNotAcquired

@@ -237,10 +237,8 @@ func (s *session) explain(doing string, err error) error {
 		if s.client.Credentials != "" { // etcd's client logs in again and again
 			hint += " Credentials also need users to be on: run 'coordctl auth status' on a member."
 		}
-		if secure, err := s.client.TLS(); err == nil {
-			if answering, problems := diagnose.ProbeAll(context.Background(), s.client.Endpoints, secure); len(answering) == 0 {
-				text, hint = noAnswer, problems+". Check --endpoint." // the problems say more than the error
-			}
+		if problems := s.endpointProblems(); problems != "" {
+			text, hint = noAnswer, problems+" Check --endpoint." // the problems say more than the error
 		}
 	default:
 		hint = diagnose.Advise(err)
@@ -249,6 +247,19 @@ func (s *session) explain(doing string, err error) error {
 		hint = strings.TrimSpace(hint + "\n" + s.loginHint())
 	}
 	return &failure{text: "Error " + doing + ": " + text, hint: hint}
+}
+
+// endpointProblems says what is wrong with each endpoint, or returns "" if one of them answers.
+func (s *session) endpointProblems() string {
+	secure, err := s.client.TLS()
+	if err != nil {
+		return ""
+	}
+	answering, problems := diagnose.ProbeAll(context.Background(), s.client.Endpoints, secure)
+	if len(answering) > 0 {
+		return ""
+	}
+	return problems + "."
 }
 
 // loginHint says why the session has no credentials, or returns "" if it has some.

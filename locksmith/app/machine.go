@@ -52,7 +52,7 @@ func (m *Machine) CompleteLogin(c *slots.ClientConfig, hasEndpoints bool) (withh
 	case c.Credentials != "" || c.SecretFile != "":
 		err = m.useOwnAccess(c, hasEndpoints)
 	case store.IsProtected():
-		m.useAgentsAccess(c)
+		withheld = m.useAgentsAccess(c)
 	case !slices.ContainsFunc(c.Endpoints, isOther):
 		withheld = m.useCredentials(c)
 	case store.Username != "" || store.CertFile != "":
@@ -82,15 +82,20 @@ func (m *Machine) useOwnAccess(c *slots.ClientConfig, hasEndpoints bool) error {
 
 // useAgentsAccess takes the agent's folder or secret, unless flags describe another store. They are safe for any endpoint,
 // because they accept only members of their own cluster.
-func (m *Machine) useAgentsAccess(c *slots.ClientConfig) {
+func (m *Machine) useAgentsAccess(c *slots.ClientConfig) (withheld string) {
 	store := &m.agent.Store
-	if c.CAFile != "" || c.CertFile != "" || setting.HasPlain(c.Endpoints) {
-		return
+	switch path := cmp.Or(store.Credentials, store.SecretFile); {
+	case setting.HasPlain(c.Endpoints):
+		return path + " is not used, because an endpoint begins with http://."
+	case c.CAFile != "" || c.CertFile != "":
+		return path + " is not used, because a CA or a certificate is given."
 	}
+
 	c.Credentials, c.SecretFile = store.Credentials, store.SecretFile
 	if c.Username == "" && c.Password == "" && m.agent.Password != "" {
 		c.Username, c.Password = store.Username, m.agent.Password
 	}
+	return ""
 }
 
 func sameEndpoint(a string) func(string) bool {

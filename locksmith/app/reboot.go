@@ -40,13 +40,13 @@ func (m *Machine) Lock(ctx context.Context, c *Client, id string) (result *Resul
 }
 
 func (c *Client) sayLocked(slot *slots.Slot) *Result {
-	switch id := slot.Record.ID; {
+	switch name := line.Printable(slot.Record.Name()); {
 	case !c.DryRun:
-		return say(map[string]any{"id": id, "fence": slot.Fence()}, "")
+		return say(map[string]any{"id": slot.Record.ID, "fence": slot.Fence()}, "")
 	case slot.Fence() != 0: // a slot that a dry run grants has no fence
-		return say(slot.Record, "%s already holds a slot.\n", id)
+		return say(slot.Record, "%s already holds a slot.\n", name)
 	default:
-		return say(slot.Record, "%s would get a slot.\n", id)
+		return say(slot.Record, "%s would get a slot.\n", name)
 	}
 }
 
@@ -61,7 +61,8 @@ func (m *Machine) Reboot(ctx context.Context, c *Client, note string) (*Result, 
 	case err != nil:
 		return nil, c.rebootFailure(err)
 	case c.DryRun:
-		return say(slot.Record, "Would take a slot for %s and reboot it, without the hooks before a reboot.\n", slot.Record.ID), nil
+		name := line.Printable(slot.Record.Name())
+		return say(slot.Record, "Would take a slot for %s and reboot it, without the hooks before a reboot.\n", name), nil
 	}
 	return c.sayLocked(slot), nil
 }

@@ -191,7 +191,7 @@ func adviseTLS(err error) error {
 	isAlert = isAlert && alert.Op == "remote error"
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w: give the CA certificate with --cacert", err)
+		return fmt.Errorf("%w: give the certificate of the CA that signed it with --cacert", err)
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return fmt.Errorf("%w: the server does not use TLS; write http:// and leave out the TLS flags", err)
 	case isInvalid && invalid.Reason == x509.Expired:

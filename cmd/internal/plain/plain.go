@@ -19,10 +19,14 @@ var (
 	connectionError = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)
 )
 
+// notHTTP2 is what gRPC says if the first bytes of a server are no HTTP/2, as when they are an alert of TLS.
+const notHTTP2 = "error reading server preface: http2: frame too large"
+
 // Text returns the text with "timed out" for an expired deadline, and with only the causes of gRPC's errors.
 func Text(text string) string {
 	text = statusPrefix.ReplaceAllString(text, "")
 	text = connectionError.ReplaceAllStringFunc(text, causeOf)
+	text = strings.ReplaceAll(text, notHTTP2, "the server speaks another protocol, probably TLS")
 	return strings.ReplaceAll(text, context.DeadlineExceeded.Error(), "timed out")
 }
 

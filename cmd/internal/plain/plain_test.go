@@ -15,6 +15,8 @@ var examples = map[string]string{
 	`n1 (connection error: desc = "transport: Error while dialing: dial tcp 10.0.0.1:2380: i/o timeout"), ` +
 		`n2 (connection error: desc = "transport: the name \"n2\" is unknown")`: `n1 (dial tcp 10.0.0.1:2380: i/o timeout), n2 (the name "n2" is unknown)`,
 
+	`connection error: desc = "error reading server preface: http2: frame too large"`: "the server speaks another protocol, probably TLS",
+
 	`connection error: desc = "the server says \x1b[2J"`: `"the server says \x1b[2J"`,
 	`connection error: desc = "cut off`:                  `connection error: desc = "cut off`,
 	"etcdserver: no leader":                              "etcdserver: no leader",

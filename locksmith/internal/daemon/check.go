@@ -67,6 +67,9 @@ func checkHere(ctx context.Context, out io.Writer, in config.Input, why string) 
 		return nil
 	}
 	p, err := newAgentSetup(&loaded.Config, discardLog(), nil, openStore)
+	if errors.Is(err, errNoLogin) {
+		return fmt.Errorf("%w; %s", err, adviseOnSilence(&loaded.Config.Store))
+	}
 	if err != nil {
 		return err
 	}
