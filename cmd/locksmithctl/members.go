@@ -27,7 +27,8 @@ func newClaimCommand(s *session) *cobra.Command {
 		Use:   "claim MEMBER ID",
 		Short: "Declare that a machine runs a member",
 		Long: `claim declares that the machine with this id runs a member, given by its name or id. Use the id with
-which the machine takes its slots, not its host name. For a FleetLock client, 'history' shows it.`,
+which the machine takes its slots, not its host name. 'locksmithd check' shows it on the machine, and
+'history' shows that of a FleetLock client. claim and 'members' warn of an id that the store does not know.`,
 		Example: `  locksmithctl members claim etcd-1 c988d2509fdf4cdcbed39037c56406fb`,
 		Args:    cobra.ExactArgs(2),
 	}, "claiming", func(ctx context.Context, args []string) error {

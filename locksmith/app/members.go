@@ -7,6 +7,8 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/operator/render"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // Members lists the members of the store, and the machines that claim to run them.
@@ -15,6 +17,7 @@ func (c *Client) Members(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.warnOfUnknown(ctx, r.PresentClaims())
 	return show(r, func(w io.Writer) { render.Roster(w, r) }), nil
 }
 
@@ -25,8 +28,28 @@ func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) 
 		return nil, err
 	}
 	claims, err := r.Claim(ctx, member, id)
+	if err != nil {
+		return nil, err
+	}
+	c.warnOfUnknown(ctx, claims)
 	what := fmt.Sprintf("member %s for the machine with the id %s.\n", render.Cell(member), render.Cell(id))
-	return c.did(err, claims, "Would claim "+what, "Claimed "+what)
+	return c.did(nil, claims, "Would claim "+what, "Claimed "+what)
+}
+
+// warnOfUnknown warns of the claims that may have a wrong id. Such a claim is worse than none: the member counts as
+// claimed, so its real machine no longer waits for the quorum.
+//
+// It proposes no id for a host name. Host names repeat, and a claim for the wrong machine can cost the quorum too.
+func (c *Client) warnOfUnknown(ctx context.Context, claims []slots.MemberClaim) {
+	unknown, err := c.reports().UnknownClaims(ctx, claims)
+	if err != nil {
+		c.warn("cannot tell whether each claim has the id of a known machine: %s", line.Printable(err.Error()))
+	}
+	for _, claim := range unknown {
+		c.warn("%s is claimed for %q, which is not the id of an agent, or of a FleetLock client in the history.\n"+
+			"If that is a host name or a mistake, a reboot can cost the quorum. Run 'locksmithd check' on the member's machine, "+
+			"and claim the member for the id that it shows.", line.Printable(claim.Member), claim.Machine)
+	}
 }
 
 // DeclareExternal declares that no machine of this fleet runs these members.
@@ -63,5 +86,9 @@ func (c *Client) RequireClaims(ctx context.Context, required bool) (*Result, err
 		what = "optional.\n"
 	}
 	what += render.UnclaimedWarning(r)
-	return c.did(c.Group.Fleet.RequireMemberClaims(ctx, r.Required), r, "Claims would be "+what, "Claims are "+what)
+	if err := c.Group.Fleet.RequireMemberClaims(ctx, r.Required); err != nil {
+		return nil, err
+	}
+	c.warnOfUnknown(ctx, r.PresentClaims())
+	return c.did(nil, r, "Claims would be "+what, "Claims are "+what)
 }

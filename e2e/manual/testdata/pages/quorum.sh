@@ -1,6 +1,7 @@
 on_client quorum --role operator
 example quorum 'locksmithctl members
 '
+agent db c988d2509fdf4cdcbed39037c56406fb
 example quorum 'locksmithctl members claim'
 example quorum 'locksmithctl members external'
 example quorum 'locksmithctl members require'

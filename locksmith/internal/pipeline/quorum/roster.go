@@ -130,13 +130,15 @@ func (r *Roster) Forget(ctx context.Context, member string) ([]slots.MemberClaim
 	return removed, r.fleet.ChangeMemberClaims(ctx, removed, nil)
 }
 
-func (r *Roster) claims() []slots.MemberClaim {
-	all := slices.Clone(r.Stale)
+// PresentClaims returns the claims that are not stale.
+func (r *Roster) PresentClaims() (claims []slots.MemberClaim) {
 	for _, m := range r.Members {
-		all = append(all, m.Claims...)
+		claims = append(claims, m.Claims...)
 	}
-	return all
+	return claims
 }
+
+func (r *Roster) claims() []slots.MemberClaim { return slices.Concat(r.Stale, r.PresentClaims()) }
 
 func (r *Roster) claim(m *Member, machine *slots.Record, source slots.ClaimSource) slots.MemberClaim {
 	return slots.MemberClaim{
