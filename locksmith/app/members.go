@@ -47,8 +47,9 @@ func (c *Client) warnOfUnknown(ctx context.Context, claims []slots.MemberClaim) 
 	}
 	for _, claim := range unknown {
 		c.warn("%s is claimed for %q, which is not the id of an agent, or of a FleetLock client in the history.\n"+
-			"If that is a host name or a mistake, a reboot can cost the quorum. Run 'locksmithd check' on the member's machine, "+
-			"and claim the member for the id that it shows.", line.Printable(claim.Member), claim.Machine)
+			"If that is a host name or a mistake, the member's machine needs a claim for the id that 'locksmithd check' shows on it, "+
+			"or its reboot can cost the quorum.\nThis warning stays until you remove the claim: see docs/guides/quorum.md#remove-a-wrong-claim",
+			line.Printable(claim.Member), claim.Machine)
 	}
 }
 

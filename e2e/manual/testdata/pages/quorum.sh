@@ -5,6 +5,7 @@ agent db c988d2509fdf4cdcbed39037c56406fb
 example quorum 'locksmithctl members claim'
 example quorum 'locksmithctl members external'
 example quorum 'locksmithctl members require'
+example quorum 'locksmithctl pause --cluster'
 locksmithctl members | has c988d2509fdf4cdcbed39037c56406fb
 locksmithctl members forget n1
 
