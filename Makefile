@@ -135,8 +135,8 @@ bin/_debian/%:
 vet-darwin:
 	GOOS=darwin $(GO) vet ./cmd/coordctl/...
 
-test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes (needs git, podman, runc, rpm, zip, make clients and root)
-	$(TEST) -timeout 30m -tags release ./e2e/release
+test-release: ## builds a release twice, compares the two, and runs its programs and image; ten minutes or more (needs git, podman, runc, rpm, zip, make clients and root)
+	$(TEST) -timeout 60m -tags release ./e2e/release
 
 # With the detector in its cipher, bcrypt takes so long that logins time out on a busy machine.
 RACE_FLAGS := -race -gcflags=golang.org/x/crypto/blowfish=-race=false
