@@ -34,7 +34,7 @@ declare -A needs=(
   [long]="$programs $host_tools curl iproute2 jq mount"
   [race]='make:peers gcc libc6-dev prometheus systemd'
   [manual]="$programs $libraries $host_tools curl haproxy iproute2 jq libnginx-mod-stream mount nginx openssl sqlite3
-    patroni postgresql python3-etcd python3-etcd3"
+    conda:kubernetes patroni postgresql python3-etcd python3-etcd3"
   [cluster]="$programs make:released iproute2 mount patroni postgresql python3-etcd"
   [compatibility]="$programs make:released make:nfpm etcd-server lintian rpm systemd"
   [libraries]="$programs $libraries make:released curl jq sqlite3 python3-eventlet python3-gevent python3-gunicorn python3-uvicorn"
