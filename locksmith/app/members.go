@@ -36,8 +36,8 @@ func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) 
 	return c.did(nil, claims, "Would claim "+what, "Claimed "+what)
 }
 
-// warnOfUnknown warns of the claims that may have a wrong id. Such a claim is worse than none: the member counts as
-// claimed, so its real machine no longer waits for the quorum.
+// warnOfUnknown warns of the claims that may have a wrong id. With a wrong id, the member counts as claimed,
+// and its machine reboots without a check of the quorum.
 //
 // It proposes no id for a host name. Host names repeat, and a claim for the wrong machine can cost the quorum too.
 func (c *Client) warnOfUnknown(ctx context.Context, claims []slots.MemberClaim) {
@@ -48,7 +48,7 @@ func (c *Client) warnOfUnknown(ctx context.Context, claims []slots.MemberClaim) 
 	for _, claim := range unknown {
 		c.warn("%s is claimed for %q, which is not the id of an agent, or of a FleetLock client in the history.\n"+
 			"If that is a host name or a mistake, the member's machine needs a claim for the id that 'locksmithd check' shows on it, "+
-			"or its reboot can cost the quorum.\nThis warning stays until you remove the claim: see docs/guides/quorum.md#remove-a-wrong-claim",
+			"or its reboot can cost the quorum.\nTo remove a wrong claim, see docs/guides/quorum.md#remove-a-wrong-claim",
 			line.Printable(claim.Member), claim.Machine)
 	}
 }

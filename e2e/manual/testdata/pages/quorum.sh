@@ -7,6 +7,7 @@ example quorum 'locksmithctl members external'
 example quorum 'locksmithctl members require'
 example quorum 'locksmithctl pause --cluster'
 locksmithctl members | has c988d2509fdf4cdcbed39037c56406fb
+locksmithctl resume --cluster
 locksmithctl members forget n1
 
 # The page's goal is a claim for every voter.
