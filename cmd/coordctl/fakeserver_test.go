@@ -8,8 +8,10 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
@@ -24,6 +26,7 @@ type fakeServer struct {
 	pb.UnimplementedMaintenanceServer
 
 	leader       uint64
+	hasUsers     bool  // Status refuses every caller
 	defragmented error // response to Defragment
 
 	mu    sync.Mutex
@@ -92,7 +95,13 @@ func (s *fakeServer) DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.D
 	return nil, status.Error(codes.Unavailable, "not caught up")
 }
 
-func (s *fakeServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+func (s *fakeServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+	if s.hasUsers {
+		if s.leader == 0 && len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)) > 0 {
+			return nil, rpctypes.ErrGRPCNoLeader
+		}
+		return nil, rpctypes.ErrGRPCUserEmpty
+	}
 	return &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: 1}, Leader: s.leader}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 func TestHints(t *testing.T) {
 	slow, leaderless := &fakeServer{leader: 1}, &fakeServer{}
 	slowAt, leaderlessAt := slow.start(t), leaderless.start(t)
+	protectedAt, protectedLeaderlessAt := (&fakeServer{leader: 1, hasUsers: true}).start(t), (&fakeServer{hasUsers: true}).start(t)
 	for _, c := range []struct {
 		line, want string
 	}{
@@ -21,6 +22,8 @@ func TestHints(t *testing.T) {
 		{"--endpoints " + slowAt + " del a", "starts or stops"},
 		{"--endpoints " + leaderlessAt + " --command-timeout 100ms put a b", "no leader"},
 		{"--endpoints " + leaderlessAt + " --dial-timeout 100ms --user u:p put a b", "no leader"},
+		{"--endpoints " + protectedLeaderlessAt + " --dial-timeout 100ms --user u:p put a b", "no leader"},
+		{"--endpoints " + protectedLeaderlessAt + "," + protectedAt + " --dial-timeout 100ms --user u:p put a b", "--dial-timeout"},
 		{"--endpoints 127.0.0.1:1," + leaderlessAt + " --command-timeout 1s put a b", "no leader"},
 		{"--endpoints 127.0.0.1:1 --command-timeout 100ms put a b", "connection refused"},
 		{"--endpoints 127.0.0.1:1,127.0.0.1:2 put a b", "start the server"},
