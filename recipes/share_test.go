@@ -182,9 +182,13 @@ func TestShareFollowsWorkersThatComeAndGo(t *testing.T) {
 		second.stop()
 		<-first.ended
 		<-second.ended
-		if left := f.countKeys(DefaultLockPrefix + "/" + c.name); left > 0 || !errors.Is(second.err, context.Canceled) {
-			f.Errorf("the workers have left %d keys, and the last one returns %v", left, second.err)
+		if !errors.Is(second.err, context.Canceled) {
+			f.Errorf("the last worker returns %v", second.err)
 		}
+
+		// A stopped worker waits only a second for a slow store. That it leaves nothing to expire is therefore a matter of the
+		// clock: see TestStoppedWorkerLeavesNothing in package coordtest.
+		f.awaitKeys(DefaultLockPrefix+"/"+c.name, 0)
 	})
 }
 

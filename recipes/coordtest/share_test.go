@@ -557,6 +557,23 @@ func TestFunctionThatEndsByItselfEndsShare(t *testing.T) {
 	}
 }
 
+func TestStoppedWorkerLeavesNothing(t *testing.T) {
+	inTeam(t, 200, func(m *team) { // more shards than a transaction has operations
+		for _, worker := range m.startMany(2) {
+			worker.stop()
+			if err := <-worker.result; !errors.Is(err, context.Canceled) {
+				m.Errorf("Share returns %v", err)
+			}
+		}
+
+		left, err := m.admin.Get(m.Context(), recipes.DefaultLockPrefix+"/mail", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		testenv.Must(m, err)
+		if leases := listLeases(m.T, m.admin); left.Count > 0 || len(leases) > 0 {
+			m.Errorf("the workers have left %d keys and the leases %x", left.Count, leases)
+		}
+	})
+}
+
 func TestShareEndsWithItsClient(t *testing.T) {
 	inTeam(t, 4, func(m *team) {
 		worker := m.startMany(1)[0]
