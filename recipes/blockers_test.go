@@ -212,6 +212,10 @@ func TestListsDoNotGuessTheHolder(t *testing.T) {
 		); err != nil {
 			f.Fatal(err)
 		}
+
+		// With users, the store would refuse all watches of this session at once. etcd's client v3.7 can then deadlock in Close:
+		// it ends the stream while the goroutine of a refused watch still has to report to it.
+		f.session.Detach()
 		s := openSession(f.T, f.withUsers(), 60)
 		f.lock(f.inBoth(s, "both", false))
 		f.lock(NewMutex(s, "own", nil))
