@@ -21,12 +21,12 @@ import (
 func main() {
 	pause := flag.Bool("pause", false, "wait for Enter while the rollout is stuck")
 	flag.Parse()
-	limit := 3 * time.Minute // for a busy machine
+	limit := 8 * time.Minute // only to end a demo that hangs: a busy machine can need more than three minutes
 	if *pause {
 		limit = 24 * time.Hour
 	}
 	experiment.Main(func(t *experiment.T) {
-		ctx, cancel := context.WithTimeout(t, limit)
+		ctx, cancel := context.WithTimeoutCause(t, limit, fmt.Errorf("the demo has not finished within %v", limit))
 		defer cancel()
 		d := &demo{pause: *pause, start: time.Now(), dir: must.Get(os.MkdirTemp("", "coordd-demo-"))}
 		experiment.Step("logs in "+d.dir, experiment.Run(ctx, func(t *experiment.T) {
