@@ -28,7 +28,8 @@ func newClaimCommand(s *session) *cobra.Command {
 		Short: "Declare that a machine runs a member",
 		Long: `claim declares that the machine with this id runs a member, given by its name or id. Use the id with
 which the machine takes its slots, not its host name. 'locksmithd check' shows it on the machine, and
-'history' shows that of a FleetLock client. claim and 'members' warn of an id that the store does not know.`,
+'history' shows that of a FleetLock client. If the machine has an agent, the agent confirms the claim within
+a minute. claim and 'members' warn of an id that the store does not know, or whose agent is gone.`,
 		Example: `  locksmithctl members claim etcd-1 c988d2509fdf4cdcbed39037c56406fb`,
 		Args:    cobra.ExactArgs(2),
 	}, "claiming", func(ctx context.Context, args []string) error {
@@ -54,7 +55,8 @@ func newForgetClaimsCommand(s *session) *cobra.Command {
 		Use:   "forget MEMBER",
 		Short: "Remove the claims of a member",
 		Long: `forget removes all claims of a member, and the declaration that it is external. An agent that finds the
-member on its machine claims it again within a minute.`,
+member on its machine claims it again within a minute. Until the member has its claims again, its machine
+may reboot without a check of the quorum, so run 'pause --cluster' first.`,
 		Example: `  locksmithctl members forget etcd-1`,
 		Args:    cobra.ExactArgs(1),
 	}, "forgetting", func(ctx context.Context, args []string) error {

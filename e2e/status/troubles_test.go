@@ -180,6 +180,35 @@ func TestFleet(t *testing.T) {
 	s.await("")
 }
 
+// TestReinstalledMachineOfAVoter: the member keeps its ID, and its machine gets a new one.
+func TestReinstalledMachineOfAVoter(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1)
+	member := s.Members[0].Name
+	folder := s.NewCredentials(t, "machine", "--role", "reboots")
+	install := func(id, storeMember string) *agenttest.Machine {
+		m := agenttest.New(t, id)
+		m.Configure(fmt.Sprintf("{store: {credentials: %s, timeout: 30s}, machine: {hostname: db-1, store_member: %s}}", folder, storeMember))
+		m.Boot()
+		return m
+	}
+
+	before := install("before", member)
+	awaitAdvice(t, s.with(s.AsRoot()...), "1 machine in 1 group")
+	s.await("")
+
+	// Taking the former ID off the list must not end the warning.
+	before.Stop()
+	s.follow(s.await("claim_without_agent machine_silent"), "forget")
+	install("after", "none")
+	s.follow(s.await("claim_without_agent"), "locksmithctl members")
+	await(t, s.console(s.viewer), "claim_without_agent")
+
+	s.paste("locksmithctl members forget " + member + " && locksmithctl members claim " + member + " after")
+	s.await("")
+	awaitAdvice(t, s.with(s.AsRoot()...), "no agent has confirmed your claim for "+member) // its setting says that it runs none
+}
+
 func TestEtcd(t *testing.T) {
 	t.Parallel()
 	store := harness.StartSpec(t, cluster.Spec{Program: harness.Etcd, Size: 3})

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/coordd/coordd/locksmith/internal/operator/render"
+	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -17,7 +18,7 @@ func (c *Client) Members(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.warnOfUnknown(ctx, r.PresentClaims())
+	c.warnOfClaims(ctx, r.PresentClaims())
 	return show(r, func(w io.Writer) { render.Roster(w, r) }), nil
 }
 
@@ -31,25 +32,40 @@ func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) 
 	if err != nil {
 		return nil, err
 	}
-	c.warnOfUnknown(ctx, claims)
+	c.warnOfClaims(ctx, claims)
 	what := fmt.Sprintf("member %s for the machine with the id %s.\n", render.Cell(member), render.Cell(id))
 	return c.did(nil, claims, "Would claim "+what, "Claimed "+what)
 }
 
-// warnOfUnknown warns of the claims that may have a wrong id. With a wrong id, the member counts as claimed,
-// and its machine reboots without a check of the quorum.
-//
-// It proposes no id for a host name. Host names repeat, and a claim for the wrong machine can cost the quorum too.
-func (c *Client) warnOfUnknown(ctx context.Context, claims []slots.MemberClaim) {
-	unknown, err := c.reports().UnknownClaims(ctx, claims)
+// warnOfClaims warns of the claims that may not have the id of their member's machine.
+func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
+	const (
+		cannotTell = "cannot tell whether each claim has the id of a known machine: %s"
+		howToMend  = "To remove a wrong claim, see " + quorum.RemoveClaimGuide
+	)
+	if len(claims) == 0 {
+		return
+	}
+	fleet, err := c.reports().Fleet(ctx)
 	if err != nil {
-		c.warn("cannot tell whether each claim has the id of a known machine: %s", line.Printable(err.Error()))
+		c.warn(cannotTell, line.Printable(err.Error()))
+		return
+	}
+
+	for _, claim := range report.ClaimsWithoutAgent(claims, fleet) {
+		c.warn("%s is claimed, but %s.\nIn that case, claim the member for the id that 'locksmithd check' shows on its machine.\n%s",
+			line.Printable(claim.Member), line.Printable(report.WhyWithoutAgent(claim)), howToMend)
+	}
+
+	unknown, err := c.reports().UnknownClaims(ctx, claims, fleet)
+	if err != nil {
+		c.warn(cannotTell, line.Printable(err.Error()))
 	}
 	for _, claim := range unknown {
 		c.warn("%s is claimed for %q, which is not the id of an agent, or of a FleetLock client in the history.\n"+
 			"If that is a host name or a mistake, the member's machine needs a claim for the id that 'locksmithd check' shows on it, "+
-			"or its reboot can cost the quorum.\nTo remove a wrong claim, see docs/guides/quorum.md#remove-a-wrong-claim",
-			line.Printable(claim.Member), claim.Machine)
+			"or its reboot can cost the quorum.\n%s",
+			line.Printable(claim.Member), claim.Machine, howToMend)
 	}
 }
 
@@ -90,6 +106,6 @@ func (c *Client) RequireClaims(ctx context.Context, required bool) (*Result, err
 	if err := c.Group.Fleet.RequireMemberClaims(ctx, r.Required); err != nil {
 		return nil, err
 	}
-	c.warnOfUnknown(ctx, r.PresentClaims())
+	c.warnOfClaims(ctx, r.PresentClaims())
 	return c.did(nil, r, "Claims would be "+what, "Claims are "+what)
 }

@@ -22,6 +22,16 @@ func (o *Overview) addCluster(fleet *slots.Snapshot) {
 	}
 }
 
+// addClaims adds the claims whose agents are gone. The keys do not tell whether their members still vote.
+func (o *Overview) addClaims(claims []slots.MemberClaim, fleet *slots.Snapshot) {
+	for _, c := range report.ClaimsWithoutAgent(claims, fleet) {
+		o.add(report.ClaimWithoutAgent, "", c.Member, report.WhyWithoutAgent(c),
+			report.Advice{When: "on the member's machine: shows its id", Command: "locksmithd check"},
+			report.Advice{When: "shows the claims", Command: "locksmithctl members"})
+		o.Findings[len(o.Findings)-1].Member = c.MemberID
+	}
+}
+
 // addTerms adds what stops all reboots of a group or, with "", of the cluster.
 func (o *Overview) addTerms(group string, terms slots.Terms) {
 	if pause := terms.Standing.Pause; pause != nil {

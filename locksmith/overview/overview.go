@@ -76,7 +76,7 @@ type Finding struct {
 	Why     string
 	Advice  []Advice
 	Root    string // an opaque key that findings with the same cause share; may be ""
-	Member  string // of the store, which a silent or missing machine has run
+	Member  string // of the store: the name of one that a silent or missing machine has run, or the ID in a claim
 }
 
 // Advice is a command that helps.
@@ -117,8 +117,14 @@ func Read(ctx context.Context, c *clientv3.Client, prefix string, now time.Time)
 	if err != nil {
 		return nil, err
 	}
+	claims, _, err := slots.NewFleet(c, prefix).MemberClaims(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	o := &Overview{}
 	o.addCluster(fleet)
+	o.addClaims(claims, fleet)
 	machines := census{}
 	for _, group := range slices.Sorted(maps.Keys(fleet.Groups)) {
 		p := plan.Of(fleet, group, now)

@@ -24,7 +24,8 @@ const (
 // ClaimSource says how a [MemberClaim] is known.
 type ClaimSource string
 
-// Agents keep their own claims up to date. A claim of an operator stays until an operator removes it.
+// Agents keep their own claims up to date. A claim of an operator stays until an operator removes it. If the machine that it
+// names has an agent, that agent adds a claim with the source "confirmed".
 const (
 	ClaimDetected ClaimSource = "detected" // by an agent
 	ClaimSetting  ClaimSource = "setting"  // machine.store_member of an agent

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/safety"
 	"github.com/coordd/coordd/cmd/internal/secrets"
 	"github.com/coordd/coordd/locksmith/overview"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
@@ -60,6 +61,7 @@ type facts struct {
 	jobs     fact[visible[recipes.Job]]
 	services fact[visible[recipes.Service]]
 	fleet    fact[*overview.Overview]
+	claims   fact[[]slots.MemberClaim]
 	limits   []*coordv1.Folder // nil unless the user may read all keys
 }
 
@@ -112,6 +114,7 @@ func (f *facts) read(ctx context.Context, routes []*route, locksmithPrefix strin
 	reading.Go(func() { f.jobs = factOf(readVisible(ctx, c, recipes.DefaultLockPrefix, recipes.ListJobs)) })
 	reading.Go(func() { f.services = factOf(readVisible(ctx, c, recipes.DefaultElectionPrefix, recipes.ListServices)) })
 	reading.Go(func() { f.fleet = factOf(overview.Read(ctx, c, locksmithPrefix, time.Now())) })
+	reading.Go(func() { f.claims = factOf(readClaims(ctx, c, locksmithPrefix)) })
 	reading.Wait()
 }
 
@@ -123,6 +126,7 @@ func (f *facts) failReads(err error) {
 	f.jobs.err = err
 	f.services.err = err
 	f.fleet.err = err
+	f.claims.err = err
 }
 
 // rollingRestart judges a restart of all members.

@@ -16,12 +16,13 @@ func judgeMachines(f *facts, found *findings) (State, string) {
 		return unknown(f.fleet.err)
 	}
 	fleet := f.fleet.value
-	addFindings(fleet, Machines, found)
+	addFindings(f, Machines, found)
 	if fleet.Machines == 0 {
-		return Unused, "no reboot agents"
+		return Unused, "no reboot agents" + unconfirmedClaims(f)
 	}
-	return OK, list(count(fleet.Machines, "machine")+" in "+count(fleet.Groups, "group"),
+	summary := list(count(fleet.Machines, "machine")+" in "+count(fleet.Groups, "group"),
 		some(fleet.Down, "down for up to "+human.Age(f.now.Sub(fleet.DownSince))), some(fleet.Waiting, "waiting for a turn"), some(fleet.Absent, "not responding"))
+	return OK, summary + unconfirmedClaims(f)
 }
 
 func judgeRollouts(f *facts, found *findings) (State, string) {
@@ -29,7 +30,7 @@ func judgeRollouts(f *facts, found *findings) (State, string) {
 		return unknown(f.fleet.err)
 	}
 	fleet := f.fleet.value
-	addFindings(fleet, Rollouts, found)
+	addFindings(f, Rollouts, found)
 	if len(fleet.Rollouts) == 0 {
 		return Unused, "no rollout in progress"
 	}
@@ -49,10 +50,10 @@ func judgeRollouts(f *facts, found *findings) (State, string) {
 }
 
 // addFindings adds the findings of locksmith that belong to an area.
-func addFindings(fleet *overview.Overview, area Area, found *findings) {
-	for _, finding := range fleet.Findings {
+func addFindings(f *facts, area Area, found *findings) {
+	for _, finding := range f.fleet.value.Findings {
 		kind := fleetKindOf(Code(finding.Code))
-		if kind.Area != area {
+		if kind.Area != area || kind.Code == ClaimWithoutAgent && !claimMatters(f, found, finding.Member) {
 			continue
 		}
 

@@ -185,6 +185,7 @@ var troubles = []struct {
 	{RebootsPaused, finding(RebootsPaused), "group web"},
 	{RecordDamaged, finding(RecordDamaged), "key x"},
 	{MemberShared, finding(MemberShared), "mend x"},
+	{ClaimWithoutAgent, loseAgent, "Member x is claimed"},
 	{RolloutFailed, finding(RolloutFailed), "Rollout x"},
 	{RolloutStuck, finding(RolloutStuck), "Rollout x"},
 	{RolloutPaused, finding(RolloutPaused), "Rollout x"},

@@ -79,6 +79,8 @@ const (
 	RecordDamaged    Code = "record_damaged"
 	MemberShared     Code = "member_shared"
 
+	ClaimWithoutAgent Code = "claim_without_agent"
+
 	RolloutFailed Code = "rollout_failed"
 	RolloutStuck  Code = "rollout_stuck"
 	RolloutPaused Code = "rollout_paused"
@@ -325,6 +327,13 @@ func fleetKinds() []fleetKind {
 			MachineStuck, Machines, Warning, "A machine has been in one step, or blocked, for more than 15 minutes, or no window will open for it.",
 			"Find out what it waits for, and end that. If you free its slot, the next machine goes down, perhaps into the same fault.",
 			[]string{"RebootSlotHeldForLong", "RebootBlockedByService"},
+		}},
+		{"Member {subject} is claimed for a machine whose agent is gone.", Kind{
+			ClaimWithoutAgent, Machines, Warning,
+			"A voter of the store runs, but the agent of the machine that is claimed for it is gone. After a reinstall, the voter's " +
+				"machine has a new ID, and may reboot without a check of the quorum.",
+			"If the agent is only stopped, start it. Otherwise pause all reboots, run 'locksmithctl members forget' for the member, " +
+				"claim it for each machine that runs it now, and resume the reboots.", nil,
 		}},
 		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",

@@ -2,32 +2,84 @@ package report
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// UnknownClaims returns those claims of operators whose ID is neither that of an agent, alive or listed, nor that of a
+// A claim protects the quorum only if it has the ID with which the member's machine takes its slots. With any other ID the
+// member counts as claimed, and its machine reboots without a check. This file finds the claims for which that may be so.
+//
+// Nothing here proposes the right ID. Host names repeat, and a claim for the wrong machine can cost the quorum too.
+
+// ClaimsWithoutAgent returns the claims of voters whose machine has had an agent, and now has neither an agent nor a slot.
+// A reinstalled machine leaves such a claim, because it gets a new ID. There is one claim for each member and machine ID.
+func ClaimsWithoutAgent(claims []slots.MemberClaim, fleet *slots.Snapshot) (found []slots.MemberClaim) {
+	present := fleet.Holders()
+	isListed := map[string]bool{}
+	for _, g := range fleet.Groups {
+		for i := range g.Agents {
+			present = append(present, g.Agents[i].Record())
+		}
+		for _, m := range g.Machines {
+			isListed[m.ID] = true
+		}
+	}
+	current := slices.DeleteFunc(slices.Clone(claims), func(c slots.MemberClaim) bool {
+		return !slices.ContainsFunc(present, func(r slots.Record) bool { return c.IsOf(&r) })
+	})
+
+	for _, c := range claims {
+		hadAgent := c.Source != slots.ClaimOperator || isListed[c.Machine]
+		standsFor := func(other slots.MemberClaim) bool { return isSameMachine(c, other) || hasMoved(c, other) }
+		isRepeated := slices.ContainsFunc(found, func(other slots.MemberClaim) bool { return isSameMachine(c, other) })
+		if hadAgent && !c.IsLearner && !isRepeated && !slices.ContainsFunc(current, standsFor) {
+			found = append(found, c)
+		}
+	}
+	return found
+}
+
+// isSameMachine reports whether two claims name the same member and the same machine ID. They may differ in their source, or
+// in the host name of a renamed machine.
+func isSameMachine(a, b slots.MemberClaim) bool {
+	return a.ClusterID == b.ClusterID && a.MemberID == b.MemberID && a.Machine == b.Machine
+}
+
+// hasMoved reports whether agents have detected one member on two machines, so that the later claim replaces the earlier one.
+// Other sources replace nothing, because a virtual machine and its host need a claim each.
+func hasMoved(from, to slots.MemberClaim) bool {
+	return from.MemberID == to.MemberID && from.Source == slots.ClaimDetected && to.Source == slots.ClaimDetected
+}
+
+// WhyWithoutAgent explains a result of [ClaimsWithoutAgent].
+func WhyWithoutAgent(c slots.MemberClaim) string {
+	name := ""
+	if c.Hostname != "" {
+		name = " (" + c.Hostname + ")"
+	}
+	return fmt.Sprintf("the agent with the id %s%s does not respond. If the machine was reinstalled, it has a new id, "+
+		"and its reboots can cost the quorum", c.Machine, name)
+}
+
+// UnknownClaims returns those claims of operators whose ID is neither that of an agent, present or past, nor that of a
 // FleetLock client in the history.
 //
 // Other slots in the history prove nothing: an operator may have taken one with the same wrong ID.
-func (rd *Reader) UnknownClaims(ctx context.Context, claims []slots.MemberClaim) ([]slots.MemberClaim, error) {
-	unknown := slices.DeleteFunc(slices.Clone(claims), func(c slots.MemberClaim) bool {
-		return c.Source != slots.ClaimOperator || c.Machine == ""
-	})
-	if len(unknown) == 0 {
-		return nil, nil
-	}
+func (rd *Reader) UnknownClaims(ctx context.Context, claims []slots.MemberClaim, fleet *slots.Snapshot) ([]slots.MemberClaim, error) {
+	unknown := slices.Clone(claims)
 	markKnown := func(id string) {
 		unknown = slices.DeleteFunc(unknown, func(c slots.MemberClaim) bool { return c.Machine == id })
 	}
 
-	fleet := slots.NewFleet(rd.client, rd.prefix)
-	snapshot, err := fleet.Snapshot(ctx)
-	if err != nil {
-		return nil, err
+	markKnown("") // of external members
+	for _, c := range claims {
+		if c.Source != slots.ClaimOperator {
+			markKnown(c.Machine)
+		}
 	}
-	for _, g := range snapshot.Groups {
+	for _, g := range fleet.Groups {
 		for _, a := range g.Agents {
 			markKnown(a.ID)
 		}
@@ -39,7 +91,7 @@ func (rd *Reader) UnknownClaims(ctx context.Context, claims []slots.MemberClaim)
 		return nil, nil
 	}
 
-	groups, err := fleet.GroupsInHistory(ctx)
+	groups, err := slots.NewFleet(rd.client, rd.prefix).GroupsInHistory(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -32,6 +32,8 @@ const (
 	RolloutFailed    Code = "rollout_failed"
 	RolloutStuck     Code = "rollout_stuck"
 	RolloutPaused    Code = "rollout_paused"
+
+	ClaimWithoutAgent Code = "claim_without_agent"
 )
 
 // Kind says how an urgent [Problem] stops a rollout. It also names the event of its notification.

@@ -17,6 +17,11 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
+// claimConfirmed is the source of the claim with which an agent repeats an operator's claim for its machine. It changes no
+// decision. It records that the ID is an agent's, so that the claim can be reported when that agent is gone, as after a
+// reinstall. An operator's claim alone cannot tell that: a script or a FleetLock client has no agent either.
+const claimConfirmed slots.ClaimSource = "confirmed"
+
 // Placement says which members of the store run on one machine.
 type Placement struct {
 	// Member is the name of a voter that runs there, or "".
@@ -88,6 +93,9 @@ func (g *Guard) locate(ctx context.Context, e effect) (*Placement, error) {
 			continue
 		}
 		runsAny = true
+		if !slices.ContainsFunc(own, isOwn) {
+			p.own = append(p.own, r.claim(&m, &g.Machine, claimConfirmed))
+		}
 		if !m.IsLearner {
 			p.Member, p.voters = cmp.Or(p.Member, m.Name), append(p.voters, m.listed.ID)
 		}

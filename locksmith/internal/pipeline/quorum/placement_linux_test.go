@@ -53,6 +53,9 @@ func TestClaimsFollowTheMember(t *testing.T) {
 	renew("a", "auto", "nginx", "b detected")
 	_, err := roster(t, store).Claim(t.Context(), "one", "hypervisor")
 	testenv.Must(t, err)
+	renew("hypervisor", "auto", "nginx", "hypervisor confirmed", "b detected", "hypervisor operator")
+	renew("hypervisor", "none", "nginx", "b detected", "hypervisor operator") // this agent does not obey the claim
+	renew("hypervisor", "auto", "nginx", "hypervisor confirmed", "b detected", "hypervisor operator")
 	member.ID++ // it is replaced by one of the same name
 	renew("a", "auto", "nginx", "hypervisor operator")
 	expect(t, roster(t, store).Unclaimed(), "one")

@@ -14,6 +14,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// RemoveClaimGuide names the steps that remove a wrong claim without a moment in which the member is unprotected.
+const RemoveClaimGuide = "docs/guides/quorum.md#remove-a-wrong-claim"
+
 // Roster has the members of the store, and the claims that say which machines run them.
 type Roster struct {
 	Members  []Member            `json:"members"`
@@ -109,7 +112,7 @@ func (r *Roster) declare(ctx context.Context, members []string, machine string) 
 			if c.Machine == "" {
 				replaced = append(replaced, c)
 			} else if machine == "" {
-				return nil, fmt.Errorf("%s claims member %s; if that is wrong, run: locksmithctl members forget %s", cmp.Or(c.Hostname, c.Machine), m.Name, m.ID)
+				return nil, fmt.Errorf("%s claims member %s; if that is wrong, see %s", cmp.Or(c.Hostname, c.Machine), m.Name, RemoveClaimGuide)
 			}
 		}
 		c := r.claim(m, &slots.Record{ID: machine}, slots.ClaimOperator)
