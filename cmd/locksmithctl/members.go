@@ -52,12 +52,12 @@ because it might run one of them.`,
 
 func newForgetClaimsCommand(s *session) *cobra.Command {
 	return s.rosterCommand(&cobra.Command{
-		Use:   "forget MEMBER",
+		Use:   "forget MEMBER[/ID]",
 		Short: "Remove the claims of a member",
-		Long: `forget removes all claims of a member, and the declaration that it is external. An agent that finds the
-member on its machine claims it again within a minute. Until the member has its claims again, its machine
-may reboot without a check of the quorum, so run 'pause --cluster' first.`,
-		Example: `  locksmithctl members forget etcd-1`,
+		Long: `forget MEMBER/ID removes the member's claims for the machine with this id. To replace a claim, make the
+new one first, so that the member is never without one. forget MEMBER removes all claims of the member, and
+the declaration that it is external. An agent that finds the member on its machine claims it again within a minute.`,
+		Example: `  locksmithctl members forget etcd-1/c988d2509fdf4cdcbed39037c56406fb`,
 		Args:    cobra.ExactArgs(1),
 	}, "forgetting", func(ctx context.Context, args []string) error {
 		return s.print(s.fleet().ForgetClaims(ctx, args[0]))

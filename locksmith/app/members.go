@@ -41,7 +41,7 @@ func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) 
 func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 	const (
 		cannotTell = "cannot tell whether each claim has the id of a known machine: %s"
-		howToMend  = "To remove a wrong claim, see " + quorum.RemoveClaimGuide
+		howToMend  = "In that case, claim the member for the id that 'locksmithd check' shows on its machine, and then run: %s"
 	)
 	if len(claims) == 0 {
 		return
@@ -53,8 +53,8 @@ func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 	}
 
 	for _, claim := range report.ClaimsWithoutAgent(claims, fleet) {
-		c.warn("%s is claimed, but %s.\nIn that case, claim the member for the id that 'locksmithd check' shows on its machine.\n%s",
-			line.Printable(claim.Member), line.Printable(report.WhyWithoutAgent(claim)), howToMend)
+		c.warn("%s is claimed, but %s.\n"+howToMend,
+			line.Printable(claim.Member), line.Printable(report.WhyWithoutAgent(claim)), line.Printable(quorum.ForgetCommand(claim)))
 	}
 
 	unknown, err := c.reports().UnknownClaims(ctx, claims, fleet)
@@ -63,9 +63,8 @@ func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 	}
 	for _, claim := range unknown {
 		c.warn("%s is claimed for %q, which is not the id of an agent, or of a FleetLock client in the history.\n"+
-			"If that is a host name or a mistake, the member's machine needs a claim for the id that 'locksmithd check' shows on it, "+
-			"or its reboot can cost the quorum.\n%s",
-			line.Printable(claim.Member), claim.Machine, howToMend)
+			"If that is a host name or a mistake, a reboot of the member's machine can cost the quorum.\n"+howToMend,
+			line.Printable(claim.Member), claim.Machine, line.Printable(quorum.ForgetCommand(claim)))
 	}
 }
 
@@ -80,7 +79,7 @@ func (c *Client) DeclareExternal(ctx context.Context, members []string) (*Result
 	return c.did(err, claims, "Would declare "+what, "Declared "+what)
 }
 
-// ForgetClaims removes all claims of a member.
+// ForgetClaims removes all claims of a member or, if it is given as MEMBER/ID, those for the machine with this id.
 func (c *Client) ForgetClaims(ctx context.Context, member string) (*Result, error) {
 	r, err := quorum.ReadRoster(ctx, c.Store, c.Group.Fleet)
 	if err != nil {

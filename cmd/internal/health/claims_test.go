@@ -39,17 +39,26 @@ func TestClaimMattersWhileItsMemberVotes(t *testing.T) {
 	}
 }
 
-func TestUnconfirmedClaimShowsWithoutAnAlarm(t *testing.T) {
-	f := healthy()
-	f.claims.value = []slots.MemberClaim{
-		{MemberID: "1", Machine: "vm", Source: slots.ClaimDetected}, {MemberID: "1", Machine: "host", Source: slots.ClaimOperator},
-		{MemberID: "2", Machine: "b", Source: slots.ClaimSetting}, {MemberID: "2", Machine: "b", Source: slots.ClaimOperator},
-		{MemberID: "3", Source: slots.ClaimOperator},
-		{MemberID: "4", Machine: "of a former member", Source: slots.ClaimOperator},
+func TestUncertainClaimsShowWithoutAnAlarm(t *testing.T) {
+	claim := func(member, machine string, source slots.ClaimSource) slots.MemberClaim {
+		return slots.MemberClaim{ClusterID: "0", MemberID: member, Machine: machine, Source: source}
 	}
+	vm, host := claim("1", "vm", slots.ClaimDetected), claim("1", "host", slots.ClaimOperator)
+	confirmed := []slots.MemberClaim{claim("2", "b", slots.ClaimOperator), claim("2", "b", "confirmed")}
+	external, replaced := claim("3", "", slots.ClaimOperator), claim("4", "c", slots.ClaimOperator)
+	beforeRestore := slots.MemberClaim{ClusterID: "f", MemberID: "3", Source: slots.ClaimOperator}
 
-	r := judge(f).Only(Machines)
-	if r.State != OK || !strings.HasSuffix(r.Areas[0].Summary, "; no agent has confirmed your claim for n1") {
-		t.Errorf("the report is %+v", r)
+	for want, claims := range map[string][]slots.MemberClaim{
+		"":                     {vm, external},
+		"no machine claims n3": {vm, replaced, beforeRestore},
+		"no agent has confirmed your claim for n1": {vm, host, external},
+	} {
+		f := healthy()
+		f.claims.value = slices.Concat(confirmed, claims)
+
+		r := judge(f).Only(Machines)
+		if _, got, _ := strings.Cut(r.Areas[0].Summary, "; "); r.State != OK || got != want {
+			t.Errorf("the report is %+v, want the remark %q", r, want)
+		}
 	}
 }

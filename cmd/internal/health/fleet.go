@@ -18,11 +18,11 @@ func judgeMachines(f *facts, found *findings) (State, string) {
 	fleet := f.fleet.value
 	addFindings(f, Machines, found)
 	if fleet.Machines == 0 {
-		return Unused, "no reboot agents" + unconfirmedClaims(f)
+		return Unused, "no reboot agents" + uncertainClaims(f)
 	}
 	summary := list(count(fleet.Machines, "machine")+" in "+count(fleet.Groups, "group"),
 		some(fleet.Down, "down for up to "+human.Age(f.now.Sub(fleet.DownSince))), some(fleet.Waiting, "waiting for a turn"), some(fleet.Absent, "not responding"))
-	return OK, summary + unconfirmedClaims(f)
+	return OK, summary + uncertainClaims(f)
 }
 
 func judgeRollouts(f *facts, found *findings) (State, string) {

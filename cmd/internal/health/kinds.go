@@ -328,12 +328,13 @@ func fleetKinds() []fleetKind {
 			"Find out what it waits for, and end that. If you free its slot, the next machine goes down, perhaps into the same fault.",
 			[]string{"RebootSlotHeldForLong", "RebootBlockedByService"},
 		}},
-		{"Member {subject} is claimed for a machine whose agent is gone.", Kind{
+		{"Member {subject} is claimed for a machine whose agent does not respond.", Kind{
 			ClaimWithoutAgent, Machines, Warning,
-			"A voter of the store runs, but the agent of the machine that is claimed for it is gone. After a reinstall, the voter's " +
+			"A voter of the store runs, but the agent of the machine that is claimed for it does not. After a reinstall, the voter's " +
 				"machine has a new ID, and may reboot without a check of the quorum.",
-			"If the agent is only stopped, start it. Otherwise pause all reboots, run 'locksmithctl members forget' for the member, " +
-				"claim it for each machine that runs it now, and resume the reboots.", nil,
+			"If the machine is rebooting, wait, and if its agent is only stopped, start it. Otherwise claim the member for the machine's " +
+				"present ID, and then remove the old claim. If locksmith is not to reboot the machine, remove the claim, and declare the " +
+				"member external.", nil,
 		}},
 		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",
@@ -365,7 +366,8 @@ func fleetKinds() []fleetKind {
 		}},
 		{"Several machines claim one member of the store.", Kind{
 			MemberShared, Machines, Warning, "Several machines name one member of the store as their own.",
-			"Correct machine.store_member on the machines that do not run this member.", nil,
+			"Correct machine.store_member on the machines that do not run this member. A virtual machine and its host both run it, " +
+				"and must both keep their claims.", nil,
 		}},
 		{"Rollout {subject} of {group} cannot finish, because a machine has failed.", Kind{
 			RolloutFailed, Rollouts, Critical, "A machine of a rollout has failed.",

@@ -13,21 +13,23 @@ import (
 //
 // Nothing here proposes the right ID. Host names repeat, and a claim for the wrong machine can cost the quorum too.
 
-// ClaimsWithoutAgent returns the claims of voters whose machine has had an agent, and now has neither an agent nor a slot.
-// A reinstalled machine leaves such a claim, because it gets a new ID. There is one claim for each member and machine ID.
+// ClaimsWithoutAgent returns the claims of voters whose machine has had an agent, and has none now. A reinstalled machine
+// leaves such a claim, because it gets a new ID. The result has one claim for each member and machine ID.
+//
+// A slot is no excuse, because a machine is often reinstalled while it holds one.
 func ClaimsWithoutAgent(claims []slots.MemberClaim, fleet *slots.Snapshot) (found []slots.MemberClaim) {
-	present := fleet.Holders()
+	var agents []slots.Record
 	isListed := map[string]bool{}
 	for _, g := range fleet.Groups {
 		for i := range g.Agents {
-			present = append(present, g.Agents[i].Record())
+			agents = append(agents, g.Agents[i].Record())
 		}
 		for _, m := range g.Machines {
 			isListed[m.ID] = true
 		}
 	}
 	current := slices.DeleteFunc(slices.Clone(claims), func(c slots.MemberClaim) bool {
-		return !slices.ContainsFunc(present, func(r slots.Record) bool { return c.IsOf(&r) })
+		return !slices.ContainsFunc(agents, func(r slots.Record) bool { return c.IsOf(&r) })
 	})
 
 	for _, c := range claims {
@@ -60,7 +62,7 @@ func WhyWithoutAgent(c slots.MemberClaim) string {
 		name = " (" + c.Hostname + ")"
 	}
 	return fmt.Sprintf("the agent with the id %s%s does not respond. If the machine was reinstalled, it has a new id, "+
-		"and its reboots can cost the quorum", c.Machine, name)
+		"and without a claim for that id its reboots can cost the quorum", c.Machine, name)
 }
 
 // UnknownClaims returns those claims of operators whose ID is neither that of an agent, present or past, nor that of a

@@ -23,11 +23,10 @@ func claimsOf(texts ...string) (claims []slots.MemberClaim) {
 func TestClaimsWithoutAgent(t *testing.T) {
 	fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{
 		"db":    {Agents: []slots.Status{{ID: "new", Hostname: "db-1"}}, Machines: []slots.Machine{{ID: "new"}, {ID: "listed"}}},
-		"metal": {Holders: []slots.Record{{ID: "rebooting", Hostname: "metal-1"}}},
+		"metal": {Holders: []slots.Record{{ID: "locked", Hostname: "metal-1"}}},
 	}}
 	for name, c := range map[string]struct{ claims, want []string }{
 		"its agent runs":       {[]string{"n1 setting new db-1", "n2 operator new"}, nil},
-		"its machine reboots":  {[]string{"n1 detected rebooting metal-1"}, nil},
 		"it was renamed":       {[]string{"n1 setting new before", "n1 setting new db-1"}, nil},
 		"a script or external": {[]string{"n1 operator script", "n2 operator"}, nil},
 		"a learner":            {[]string{"learner detected old db-1"}, nil},
@@ -35,6 +34,7 @@ func TestClaimsWithoutAgent(t *testing.T) {
 
 		"detected before the reinstall": {[]string{"n1 detected old db-1"}, []string{"old"}},
 		"the setting is lost":           {[]string{"n1 setting old db-1"}, []string{"old"}},
+		"reinstalled with a slot":       {[]string{"n1 setting locked metal-1"}, []string{"locked"}},
 		"still listed":                  {[]string{"n1 operator listed"}, []string{"listed"}},
 		"forgotten":                     {[]string{"n1 confirmed old db-1", "n1 operator old"}, []string{"old"}},
 		"reported once":                 {[]string{"n1 confirmed listed db-2", "n1 operator listed"}, []string{"listed"}},
