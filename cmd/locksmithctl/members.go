@@ -28,8 +28,7 @@ func newClaimCommand(s *session) *cobra.Command {
 		Short: "Declare that a machine runs a member",
 		Long: `claim declares that the machine with this id runs a member, given by its name or id. Use the id with
 which the machine takes its slots, not its host name. 'locksmithd check' shows it on the machine, and
-'history' shows that of a FleetLock client. If the machine has an agent, the agent confirms the claim within
-a minute. claim and 'members' warn of an id that the store does not know, or whose agent is gone.`,
+'history' shows that of a FleetLock client. claim and 'members' warn of an id that the store does not know.`,
 		Example: `  locksmithctl members claim etcd-1 c988d2509fdf4cdcbed39037c56406fb`,
 		Args:    cobra.ExactArgs(2),
 	}, "claiming", func(ctx context.Context, args []string) error {
@@ -52,12 +51,11 @@ because it might run one of them.`,
 
 func newForgetClaimsCommand(s *session) *cobra.Command {
 	return s.rosterCommand(&cobra.Command{
-		Use:   "forget MEMBER[/ID]",
+		Use:   "forget MEMBER",
 		Short: "Remove the claims of a member",
-		Long: `forget MEMBER/ID removes the member's claims for the machine with this id. To replace a claim, make the
-new one first, so that the member is never without one. forget MEMBER removes all claims of the member, and
-the declaration that it is external. An agent that finds the member on its machine claims it again within a minute.`,
-		Example: `  locksmithctl members forget etcd-1/c988d2509fdf4cdcbed39037c56406fb`,
+		Long: `forget removes all claims of a member, and the declaration that it is external. An agent that finds the
+member on its machine claims it again within a minute.`,
+		Example: `  locksmithctl members forget etcd-1`,
 		Args:    cobra.ExactArgs(1),
 	}, "forgetting", func(ctx context.Context, args []string) error {
 		return s.print(s.fleet().ForgetClaims(ctx, args[0]))

@@ -135,8 +135,9 @@ func (g *Guard) ownClaims(ctx context.Context, r *Roster) (own []slots.MemberCla
 	}
 	found, err := g.detect(ctx, r)
 	for _, m := range r.Members {
-		// A dead member cannot be detected, nor one whose address has moved. It stays here until it shows up elsewhere.
-		if here, elsewhere := g.wasDetected(&m); found[m.listed.ID] || here && !elsewhere {
+		// A dead member cannot be detected, nor one whose address has moved. It stays here until it shows up elsewhere,
+		// and also while the search fails, because the other claim may be the older one.
+		if here, elsewhere := g.wasDetected(&m); found[m.listed.ID] || here && (!elsewhere || err != nil) {
 			own = append(own, r.claim(&m, &g.Machine, slots.ClaimDetected))
 		}
 	}
@@ -157,11 +158,12 @@ func namedMember(ctx context.Context, r *Roster, setting string) (*Member, error
 	return m, nil
 }
 
-// wasDetected reports where agents have detected a member. Other claims prove nothing: settings get copied.
+// wasDetected reports where agents have detected a member. Other claims prove nothing: settings get copied. Nor does one
+// with this machine's ID and another host name, which may be its former name.
 func (g *Guard) wasDetected(m *Member) (here, elsewhere bool) {
 	for _, c := range m.Claims {
 		if c.Source == slots.ClaimDetected {
-			here, elsewhere = here || c.IsOf(&g.Machine), elsewhere || !c.IsOf(&g.Machine)
+			here, elsewhere = here || c.IsOf(&g.Machine), elsewhere || c.Machine != g.Machine.ID
 		}
 	}
 	return here, elsewhere

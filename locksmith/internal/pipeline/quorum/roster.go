@@ -12,7 +12,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes/input"
 )
 
 // Roster has the members of the store, and the claims that say which machines run them.
@@ -110,7 +109,7 @@ func (r *Roster) declare(ctx context.Context, members []string, machine string) 
 			if c.Machine == "" {
 				replaced = append(replaced, c)
 			} else if machine == "" {
-				return nil, fmt.Errorf("%s claims member %s; if that is wrong, run: %s", cmp.Or(c.Hostname, c.Machine), m.Name, ForgetCommand(c))
+				return nil, fmt.Errorf("%s claims member %s; if that is wrong, run: locksmithctl members forget %s", cmp.Or(c.Hostname, c.Machine), m.Name, m.ID)
 			}
 		}
 		c := r.claim(m, &slots.Record{ID: machine}, slots.ClaimOperator)
@@ -122,21 +121,13 @@ func (r *Roster) declare(ctx context.Context, members []string, machine string) 
 	return added, r.fleet.ChangeMemberClaims(ctx, replaced, added)
 }
 
-// Forget removes claims of a present or former member: all of them for the name MEMBER, or those of one machine for MEMBER/ID.
-// Agents that run the member claim it again.
-func (r *Roster) Forget(ctx context.Context, name string) ([]slots.MemberClaim, error) {
-	removed := slices.DeleteFunc(r.claims(), func(c slots.MemberClaim) bool {
-		return !slices.Contains([]string{c.Member, c.MemberID, c.Member + "/" + c.Machine, c.MemberID + "/" + c.Machine}, name)
-	})
+// Forget removes all claims of a present or former member. Agents that run it claim it again.
+func (r *Roster) Forget(ctx context.Context, member string) ([]slots.MemberClaim, error) {
+	removed := slices.DeleteFunc(r.claims(), func(c slots.MemberClaim) bool { return c.Member != member && c.MemberID != member })
 	if len(removed) == 0 {
-		return nil, fmt.Errorf("no claim names %q: 'locksmithctl members -o json' shows the members and the ids of their machines", name)
+		return nil, fmt.Errorf("no claim names a member %q", member)
 	}
 	return removed, r.fleet.ChangeMemberClaims(ctx, removed, nil)
-}
-
-// ForgetCommand returns the command that removes a machine's claims of a member, and leaves those of other machines.
-func ForgetCommand(c slots.MemberClaim) string {
-	return "locksmithctl members forget " + input.ShellWord(c.Member+"/"+c.Machine)
 }
 
 // PresentClaims returns the claims that are not stale.
