@@ -24,13 +24,18 @@ with the subcommands. Claims apply to all groups.`,
 
 func newClaimCommand(s *session) *cobra.Command {
 	return s.rosterCommand(&cobra.Command{
-		Use:   "claim MEMBER ID",
+		Use:   "claim MEMBER[/OLD] ID",
 		Short: "Declare that a machine runs a member",
 		Long: `claim declares that the machine with this id runs a member, given by its name or id. Use the id with
 which the machine takes its slots, not its host name. 'locksmithd check' shows it on the machine, and
-'history' shows that of a FleetLock client. claim and 'members' warn of an id that the store does not know.`,
-		Example: `  locksmithctl members claim etcd-1 c988d2509fdf4cdcbed39037c56406fb`,
-		Args:    cobra.ExactArgs(2),
+'history' shows that of a FleetLock client. claim and 'members' warn of an id that the store does not know,
+or whose agent does not respond.
+
+With MEMBER/OLD, the new claim replaces those for the machine with the id OLD, as after a reinstall.
+The member keeps its other claims, and is never without one.`,
+		Example: `  locksmithctl members claim etcd-1 c988d2509fdf4cdcbed39037c56406fb
+  locksmithctl members claim etcd-1/c988d2509fdf4cdcbed39037c56406fb 5d0f7b1c2e3a4b6c8d9e0f1a2b3c4d5e`,
+		Args: cobra.ExactArgs(2),
 	}, "claiming", func(ctx context.Context, args []string) error {
 		return s.print(s.fleet().Claim(ctx, args[0], args[1]))
 	})
@@ -54,7 +59,8 @@ func newForgetClaimsCommand(s *session) *cobra.Command {
 		Use:   "forget MEMBER",
 		Short: "Remove the claims of a member",
 		Long: `forget removes all claims of a member, and the declaration that it is external. An agent that finds the
-member on its machine claims it again within a minute.`,
+member on its machine claims it again within a minute. Without a claim, that machine may reboot without a
+check of the quorum, so correct a wrong claim with 'members claim MEMBER/OLD ID' instead.`,
 		Example: `  locksmithctl members forget etcd-1`,
 		Args:    cobra.ExactArgs(1),
 	}, "forgetting", func(ctx context.Context, args []string) error {

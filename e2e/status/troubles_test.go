@@ -204,7 +204,7 @@ func TestReinstalledMachineOfAVoter(t *testing.T) {
 	s.follow(s.await("claim_without_agent"), "locksmithctl members")
 	await(t, s.console(s.viewer), "claim_without_agent")
 
-	s.paste("locksmithctl members claim " + member + " after && locksmithctl members forget " + member + "/before")
+	s.paste("locksmithctl members claim " + member + "/before after")
 	s.await("")
 	awaitAdvice(t, s.with(s.AsRoot()...), "no agent has confirmed your claim for "+member) // its setting says that it runs none
 }

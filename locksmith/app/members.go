@@ -22,7 +22,7 @@ func (c *Client) Members(ctx context.Context) (*Result, error) {
 	return show(r, func(w io.Writer) { render.Roster(w, r) }), nil
 }
 
-// Claim declares that the machine with this id runs a member.
+// Claim declares that the machine with this id runs a member. With MEMBER/OLD, that replaces the claims for the id OLD.
 func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) {
 	r, err := quorum.ReadRoster(ctx, c.Store, c.Group.Fleet)
 	if err != nil {
@@ -33,7 +33,7 @@ func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) 
 		return nil, err
 	}
 	c.warnOfClaims(ctx, claims)
-	what := fmt.Sprintf("member %s for the machine with the id %s.\n", render.Cell(member), render.Cell(id))
+	what := fmt.Sprintf("member %s for the machine with the id %s.\n", render.Cell(claims[0].Member), render.Cell(id))
 	return c.did(nil, claims, "Would claim "+what, "Claimed "+what)
 }
 
@@ -41,7 +41,7 @@ func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) 
 func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 	const (
 		cannotTell = "cannot tell whether each claim has the id of a known machine: %s"
-		howToMend  = "In that case, claim the member for the id that 'locksmithd check' shows on its machine, and then run: %s"
+		howToMend  = "In that case, replace the claim, with the id that 'locksmithd check' shows on the member's machine: %s"
 	)
 	if len(claims) == 0 {
 		return
@@ -54,7 +54,7 @@ func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 
 	for _, claim := range report.ClaimsWithoutAgent(claims, fleet) {
 		c.warn("%s is claimed, but %s.\n"+howToMend,
-			line.Printable(claim.Member), line.Printable(report.WhyWithoutAgent(claim)), line.Printable(quorum.ForgetCommand(claim)))
+			line.Printable(claim.Member), line.Printable(report.WhyWithoutAgent(claim)), line.Printable(quorum.ReplaceCommand(claim)))
 	}
 
 	unknown, err := c.reports().UnknownClaims(ctx, claims, fleet)
@@ -64,7 +64,7 @@ func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 	for _, claim := range unknown {
 		c.warn("%s is claimed for %q, which is not the id of an agent, or of a FleetLock client in the history.\n"+
 			"If that is a host name or a mistake, a reboot of the member's machine can cost the quorum.\n"+howToMend,
-			line.Printable(claim.Member), claim.Machine, line.Printable(quorum.ForgetCommand(claim)))
+			line.Printable(claim.Member), claim.Machine, line.Printable(quorum.ReplaceCommand(claim)))
 	}
 }
 
@@ -79,7 +79,7 @@ func (c *Client) DeclareExternal(ctx context.Context, members []string) (*Result
 	return c.did(err, claims, "Would declare "+what, "Declared "+what)
 }
 
-// ForgetClaims removes all claims of a member or, if it is given as MEMBER/ID, those for the machine with this id.
+// ForgetClaims removes all claims of a member.
 func (c *Client) ForgetClaims(ctx context.Context, member string) (*Result, error) {
 	r, err := quorum.ReadRoster(ctx, c.Store, c.Group.Fleet)
 	if err != nil {

@@ -17,17 +17,18 @@ func (o *Overview) addCluster(fleet *slots.Snapshot) {
 	for _, d := range fleet.Damaged {
 		o.addWithRoot(damageRoot(d.Key), report.RecordDamaged, d.Group, d.Key, d.Why, report.DamageAdvice(d))
 	}
-	for _, warning := range plan.SharedMembersOf(fleet).Warnings() {
-		o.add(report.MemberShared, "", "", warning, report.Advice{When: "on each of them", Command: "locksmithd config"})
-	}
 }
 
-// addClaims adds the claims whose agents are gone. The keys do not tell whether their members still vote.
+// addClaims adds the claims that may be wrong. The keys do not tell whether their members still vote.
 func (o *Overview) addClaims(claims []slots.MemberClaim, fleet *slots.Snapshot) {
+	for _, warning := range plan.SharedMembersOf(fleet, claims...).Warnings() {
+		o.add(report.MemberShared, "", "", warning, report.Advice{When: "on each of them", Command: "locksmithd config"})
+	}
+
 	for _, c := range report.ClaimsWithoutAgent(claims, fleet) {
 		o.add(report.ClaimWithoutAgent, "", c.Member, report.WhyWithoutAgent(c),
 			report.Advice{When: "on the member's machine: shows its id", Command: "locksmithd check"},
-			report.Advice{When: "shows the claims, and the command that removes this one", Command: "locksmithctl members"})
+			report.Advice{When: "shows the claims, and the command that replaces this one", Command: "locksmithctl members"})
 		o.Findings[len(o.Findings)-1].Member = c.MemberID
 	}
 }

@@ -86,6 +86,19 @@ func TestMachineThatRestartsCountsOnce(t *testing.T) {
 	}
 }
 
+func TestOperatorMayShareAMember(t *testing.T) {
+	fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{
+		"db": {Agents: []slots.Status{{ID: "vm", Member: "n1"}, {ID: "host", Member: "n1"}}},
+	}}
+	for source, want := range map[slots.ClaimSource][]Kind{slots.ClaimSetting: {MemberShared}, slots.ClaimOperator: nil} {
+		o := &Overview{}
+		o.addClaims([]slots.MemberClaim{{Member: "n1", Machine: "host", Source: source}}, fleet)
+		if !slices.Equal(kindsOf(o), want) {
+			t.Errorf("with a claim of the source %s, the findings are %+v", source, o.Findings)
+		}
+	}
+}
+
 func TestRolloutMayAllowLongSteps(t *testing.T) {
 	rollouts := []*rollout.Rollout{{Group: "web", StuckAfterSeconds: 7200}}
 	if web, db := stuckAfter(rollouts, "web"), stuckAfter(rollouts, "db"); web != 2*time.Hour || db != rollout.DefaultStuckAfter {

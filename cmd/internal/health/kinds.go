@@ -332,9 +332,9 @@ func fleetKinds() []fleetKind {
 			ClaimWithoutAgent, Machines, Warning,
 			"A voter of the store runs, but the agent of the machine that is claimed for it does not. After a reinstall, the voter's " +
 				"machine has a new ID, and may reboot without a check of the quorum.",
-			"If the machine is rebooting, wait, and if its agent is only stopped, start it. Otherwise claim the member for the machine's " +
-				"present ID, and then remove the old claim. If locksmith is not to reboot the machine, remove the claim, and declare the " +
-				"member external.", nil,
+			"If the machine is rebooting, wait, and if its agent is only stopped, start it. Otherwise replace the claim with one for " +
+				"the machine's present ID, as 'locksmithctl members' says. If locksmith is not to reboot the machine, forget the member's " +
+				"claims, and declare it external.", nil,
 		}},
 		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",
@@ -366,8 +366,8 @@ func fleetKinds() []fleetKind {
 		}},
 		{"Several machines claim one member of the store.", Kind{
 			MemberShared, Machines, Warning, "Several machines name one member of the store as their own.",
-			"Correct machine.store_member on the machines that do not run this member. A virtual machine and its host both run it, " +
-				"and must both keep their claims.", nil,
+			"Correct machine.store_member on the machines that do not run this member. If a virtual machine and its host both " +
+				"run it, say so with 'locksmithctl members claim' for each.", nil,
 		}},
 		{"Rollout {subject} of {group} cannot finish, because a machine has failed.", Kind{
 			RolloutFailed, Rollouts, Critical, "A machine of a rollout has failed.",

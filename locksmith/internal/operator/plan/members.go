@@ -24,12 +24,16 @@ func (shared SharedMembers) Warnings() (warnings []string) {
 	return warnings
 }
 
-// SharedMembersOf looks at all groups, because they depend on one quorum.
-func SharedMembersOf(s *slots.Snapshot) SharedMembers {
+// SharedMembersOf looks at all groups, because they depend on one quorum. It leaves out the machines that an operator has
+// named in one of the claims: they share their member on purpose.
+func SharedMembersOf(s *slots.Snapshot, claims ...slots.MemberClaim) SharedMembers {
 	machines := SharedMembers{}
 	for _, g := range s.Groups {
 		for _, a := range g.Agents {
-			if a.Member != "" {
+			isDeclared := func(c slots.MemberClaim) bool {
+				return c.Source == slots.ClaimOperator && c.Member == a.Member && c.Machine == a.ID
+			}
+			if a.Member != "" && !slices.ContainsFunc(claims, isDeclared) {
 				machines[a.Member] = append(machines[a.Member], cmp.Or(a.Hostname, a.ID))
 			}
 		}

@@ -16,7 +16,8 @@ import (
 // ClaimsWithoutAgent returns the claims of voters whose machine has had an agent, and has none now. A reinstalled machine
 // leaves such a claim, because it gets a new ID. The result has one claim for each member and machine ID.
 //
-// A slot is no excuse, because a machine is often reinstalled while it holds one.
+// A slot is no excuse, because a machine is often reinstalled while it holds one. Nor is another machine's claim: a virtual
+// machine and its host need one each, and an old detection makes the right agent give up a member that it cannot find.
 func ClaimsWithoutAgent(claims []slots.MemberClaim, fleet *slots.Snapshot) (found []slots.MemberClaim) {
 	var agents []slots.Record
 	isListed := map[string]bool{}
@@ -33,26 +34,16 @@ func ClaimsWithoutAgent(claims []slots.MemberClaim, fleet *slots.Snapshot) (foun
 	})
 
 	for _, c := range claims {
+		// Claims for one ID may differ in their source, or in the host name of a renamed machine.
+		isSame := func(other slots.MemberClaim) bool {
+			return other.ClusterID == c.ClusterID && other.MemberID == c.MemberID && other.Machine == c.Machine
+		}
 		hadAgent := c.Source != slots.ClaimOperator || isListed[c.Machine]
-		standsFor := func(other slots.MemberClaim) bool { return isSameMachine(c, other) || hasMoved(c, other) }
-		isRepeated := slices.ContainsFunc(found, func(other slots.MemberClaim) bool { return isSameMachine(c, other) })
-		if hadAgent && !c.IsLearner && !isRepeated && !slices.ContainsFunc(current, standsFor) {
+		if hadAgent && !c.IsLearner && !slices.ContainsFunc(current, isSame) && !slices.ContainsFunc(found, isSame) {
 			found = append(found, c)
 		}
 	}
 	return found
-}
-
-// isSameMachine reports whether two claims name the same member and the same machine ID. They may differ in their source, or
-// in the host name of a renamed machine.
-func isSameMachine(a, b slots.MemberClaim) bool {
-	return a.ClusterID == b.ClusterID && a.MemberID == b.MemberID && a.Machine == b.Machine
-}
-
-// hasMoved reports whether agents have detected one member on two machines, so that the later claim replaces the earlier one.
-// Other sources replace nothing, because a virtual machine and its host need a claim each.
-func hasMoved(from, to slots.MemberClaim) bool {
-	return from.MemberID == to.MemberID && from.Source == slots.ClaimDetected && to.Source == slots.ClaimDetected
 }
 
 // WhyWithoutAgent explains a result of [ClaimsWithoutAgent].
@@ -61,8 +52,8 @@ func WhyWithoutAgent(c slots.MemberClaim) string {
 	if c.Hostname != "" {
 		name = " (" + c.Hostname + ")"
 	}
-	return fmt.Sprintf("the agent with the id %s%s does not respond. If the machine was reinstalled, it has a new id, "+
-		"and without a claim for that id its reboots can cost the quorum", c.Machine, name)
+	return fmt.Sprintf("the agent with the id %s%s does not respond. That is harmless while the machine is off or rebooting. "+
+		"If it was reinstalled, it has a new id, and its reboots can cost the quorum", c.Machine, name)
 }
 
 // UnknownClaims returns those claims of operators whose ID is neither that of an agent, present or past, nor that of a

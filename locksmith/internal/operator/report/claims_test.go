@@ -30,7 +30,6 @@ func TestClaimsWithoutAgent(t *testing.T) {
 		"it was renamed":       {[]string{"n1 setting new before", "n1 setting new db-1"}, nil},
 		"a script or external": {[]string{"n1 operator script", "n2 operator"}, nil},
 		"a learner":            {[]string{"learner detected old db-1"}, nil},
-		"detected again":       {[]string{"n1 detected old db-1", "n1 detected new db-1"}, nil},
 
 		"detected before the reinstall": {[]string{"n1 detected old db-1"}, []string{"old"}},
 		"the setting is lost":           {[]string{"n1 setting old db-1"}, []string{"old"}},
@@ -40,7 +39,8 @@ func TestClaimsWithoutAgent(t *testing.T) {
 		"reported once":                 {[]string{"n1 confirmed listed db-2", "n1 operator listed"}, []string{"listed"}},
 		"an image with the same ID":     {[]string{"n1 setting new before"}, []string{"new"}},
 		"the host of a virtual machine": {[]string{"n1 detected new db-1", "n1 confirmed old host"}, []string{"old"}},
-		"another member is detected":    {[]string{"n1 detected old db-1", "n2 detected new db-1"}, []string{"old"}},
+		"detected again":                {[]string{"n1 detected old db-1", "n1 detected new db-1"}, []string{"old"}},
+		"it claims another member":      {[]string{"n1 setting new before", "n2 setting new db-1"}, []string{"new"}},
 	} {
 		var got []string
 		for _, claim := range report.ClaimsWithoutAgent(claimsOf(c.claims...), fleet) {

@@ -38,11 +38,7 @@ func TestClaimsFollowTheMember(t *testing.T) {
 		p, err := g.Locate(t.Context())
 		testenv.Must(t, err)
 		testenv.Must(t, g.Renew(t.Context(), p))
-		var got []string
-		for _, c := range roster(t, store).claims() {
-			got = append(got, c.Machine+" "+string(c.Source))
-		}
-		expect(t, got, want...)
+		expect(t, claimants(t, store), want...)
 	}
 	renew("a", "auto", "nginx")
 	renew("copy", "one", "nginx", "copy setting")
@@ -62,6 +58,69 @@ func TestClaimsFollowTheMember(t *testing.T) {
 	if found := membersOnHost(t.Context(), store, "another"); len(found) > 0 {
 		t.Errorf("another host runs the members %v", found)
 	}
+}
+
+// claimants returns the machine and the source of each claim.
+func claimants(t *testing.T, store *clientv3.Client) (all []string) {
+	t.Helper()
+	for _, c := range roster(t, store).claims() {
+		all = append(all, c.Machine+" "+string(c.Source))
+	}
+	return all
+}
+
+// A machine leaves a detected claim behind when it is reinstalled or renamed. That does not show that the member has moved away.
+func TestFormerDetectionDoesNotFreeTheMachine(t *testing.T) {
+	for name, c := range map[string]struct {
+		former  slots.Record
+		peerURL string
+	}{
+		"reinstalled, and the name does not resolve": {slots.Record{ID: "old", Hostname: "db-1"}, "http://no..name:2380"},
+		"renamed, and the member is not found":       {slots.Record{ID: "new", Hostname: "before"}, "http://203.0.113.1:2380"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store, member := behindNAT(t)
+			renew := func(machine slots.Record, program string) *Placement {
+				g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: machine, fake: running(program, "0::/")}
+				p, err := g.Locate(t.Context())
+				testenv.Must(t, err)
+				testenv.Must(t, g.Renew(t.Context(), p))
+				return p
+			}
+			present := slots.Record{ID: "new", Hostname: "db-1"}
+			renew(c.former, "coordd")
+			renew(present, "coordd")
+
+			member.PeerURLs = []string{c.peerURL}
+			if p := renew(present, "nginx"); p.Member != "one" {
+				t.Errorf("the machine has given up its member; the claims are %q", claimants(t, store))
+			}
+		})
+	}
+}
+
+func TestReplacedClaimLeavesTheOthers(t *testing.T) {
+	store, member := behindNAT(t)
+	claim := func(name, machine string, want ...string) {
+		t.Helper()
+		_, err := roster(t, store).Claim(t.Context(), name, machine)
+		testenv.Must(t, err)
+		expect(t, claimants(t, store), want...)
+	}
+	claim("one", "host", "host operator")
+	claim("one", "old", "host operator", "old operator")
+	claim("one/old", "vm", "host operator", "vm operator")
+	claim("one/vm", "vm", "host operator", "vm operator")
+
+	member.ID++ // it is replaced by one of the same name, on the same machines
+	claim("one/host", "host", "vm operator", "host operator")
+	claim("one/vm", "vm", "host operator", "vm operator")
+	if stale := roster(t, store).Stale; len(stale) > 0 {
+		t.Errorf("the former member has the claims %v", stale)
+	}
+
+	member.Name = "rack/one"
+	claim("rack/one", "other", "host operator", "other operator", "vm operator")
 }
 
 func TestRequiredClaims(t *testing.T) {

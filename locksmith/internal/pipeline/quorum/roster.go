@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Roster has the members of the store, and the claims that say which machines run them.
@@ -85,21 +87,50 @@ func (r *Roster) canSpare(n int) bool {
 	return voters-n > voters/2
 }
 
-// Claim records an operator's word that the machine with this id runs a member.
+// Claim records an operator's word that the machine with this id runs a member. If the member is given as MEMBER/OLD, the same
+// transaction removes its claims for the machine with the id OLD, so the member is never without a claim.
 func (r *Roster) Claim(ctx context.Context, member, machine string) ([]slots.MemberClaim, error) {
 	if err := (slots.Record{ID: machine}).Check(); err != nil {
 		return nil, err
 	}
-	return r.declare(ctx, []string{member}, machine)
+	member, replaced, err := r.cutReplaced(member)
+	if err != nil {
+		return nil, err
+	}
+	return r.declare(ctx, []string{member}, machine, replaced)
+}
+
+// cutReplaced returns the member of MEMBER/OLD, and its claims for OLD. They include those of a former member of its name.
+// The name of a member may itself have a slash.
+func (r *Roster) cutReplaced(name string) (member string, replaced []slots.MemberClaim, err error) {
+	member, old, hasOld := strings.Cut(name, "/")
+	if _, err := r.find(name); !hasOld || !errors.Is(err, errNoMember) {
+		return name, nil, nil
+	}
+	m, err := r.find(member)
+	if err != nil {
+		return "", nil, err
+	}
+
+	former := slices.DeleteFunc(slices.Clone(r.Stale), func(c slots.MemberClaim) bool { return c.Member != m.Name })
+	replaced = slices.DeleteFunc(slices.Concat(m.Claims, former), func(c slots.MemberClaim) bool { return c.Machine != old })
+	if old == "" || len(replaced) == 0 {
+		return "", nil, fmt.Errorf("member %s has no claim for the id %q: 'locksmithctl members -o json' shows the ids", m.Name, old)
+	}
+	return member, replaced, nil
+}
+
+// ReplaceCommand returns the command that gives a claim to another machine. A shell refuses it until the id is filled in.
+func ReplaceCommand(c slots.MemberClaim) string {
+	return "locksmithctl members claim " + input.ShellWord(c.MemberID+"/"+c.Machine) + " <id>"
 }
 
 // DeclareExternal records an operator's word that no machine of the fleet runs these members.
 func (r *Roster) DeclareExternal(ctx context.Context, members []string) ([]slots.MemberClaim, error) {
-	return r.declare(ctx, members, "")
+	return r.declare(ctx, members, "", nil)
 }
 
-func (r *Roster) declare(ctx context.Context, members []string, machine string) (added []slots.MemberClaim, err error) {
-	var replaced []slots.MemberClaim
+func (r *Roster) declare(ctx context.Context, members []string, machine string, replaced []slots.MemberClaim) (added []slots.MemberClaim, err error) {
 	for _, name := range members {
 		m, err := r.find(name)
 		if err != nil {
