@@ -41,7 +41,7 @@ func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) 
 func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 	const (
 		cannotTell = "cannot tell whether each claim has the id of a known machine: %s"
-		howToMend  = "In that case, replace the claim, with the id that 'locksmithd check' shows on the member's machine: %s"
+		howToMend  = "In that case, replace the claim, with the id that 'locksmithd check' shows on that same machine: %s"
 	)
 	if len(claims) == 0 {
 		return
@@ -63,7 +63,7 @@ func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 	}
 	for _, claim := range unknown {
 		c.warn("%s is claimed for %q, which is not the id of an agent, or of a FleetLock client in the history.\n"+
-			"If that is a host name or a mistake, a reboot of the member's machine can cost the quorum.\n"+howToMend,
+			"If that is a host name or a mistake, a reboot of the machine that you meant can cost the quorum.\n"+howToMend,
 			line.Printable(claim.Member), claim.Machine, line.Printable(quorum.ReplaceCommand(claim)))
 	}
 }

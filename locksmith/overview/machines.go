@@ -27,7 +27,7 @@ func (o *Overview) addClaims(claims []slots.MemberClaim, fleet *slots.Snapshot) 
 
 	for _, c := range report.ClaimsWithoutAgent(claims, fleet) {
 		o.add(report.ClaimWithoutAgent, "", c.Member, report.WhyWithoutAgent(c),
-			report.Advice{When: "on the member's machine: shows its id", Command: "locksmithd check"},
+			report.Advice{When: "on that machine: shows its present id", Command: "locksmithd check"},
 			report.Advice{When: "shows the claims, and the command that replaces this one", Command: "locksmithctl members"})
 		o.Findings[len(o.Findings)-1].Member = c.MemberID
 	}

@@ -92,7 +92,9 @@ func TestOperatorMayShareAMember(t *testing.T) {
 	}}
 	for source, want := range map[slots.ClaimSource][]Kind{slots.ClaimSetting: {MemberShared}, slots.ClaimOperator: nil} {
 		o := &Overview{}
-		o.addClaims([]slots.MemberClaim{{Member: "n1", Machine: "host", Source: source}}, fleet)
+		o.addClaims([]slots.MemberClaim{
+			{Member: "n1", Machine: "vm", Source: slots.ClaimOperator}, {Member: "n1", Machine: "host", Source: source},
+		}, fleet)
 		if !slices.Equal(kindsOf(o), want) {
 			t.Errorf("with a claim of the source %s, the findings are %+v", source, o.Findings)
 		}

@@ -330,11 +330,11 @@ func fleetKinds() []fleetKind {
 		}},
 		{"Member {subject} is claimed for a machine whose agent does not respond.", Kind{
 			ClaimWithoutAgent, Machines, Warning,
-			"A voter of the store runs, but the agent of the machine that is claimed for it does not. After a reinstall, the voter's " +
-				"machine has a new ID, and may reboot without a check of the quorum.",
+			"A voter of the store runs, but the agent of the machine that is claimed for it does not. If that " +
+				"machine was reinstalled or renamed, it may reboot without a check of the quorum.",
 			"If the machine is rebooting, wait, and if its agent is only stopped, start it. Otherwise replace the claim with one for " +
-				"the machine's present ID, as 'locksmithctl members' says. If locksmith is not to reboot the machine, forget the member's " +
-				"claims, and declare it external.", nil,
+				"the present ID of that same machine, as 'locksmithctl members' says. For a machine that has left the fleet, see " +
+				"docs/guides/quorum.md#replace-a-claim.", nil,
 		}},
 		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",

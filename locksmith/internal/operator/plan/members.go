@@ -24,17 +24,23 @@ func (shared SharedMembers) Warnings() (warnings []string) {
 	return warnings
 }
 
-// SharedMembersOf looks at all groups, because they depend on one quorum. It leaves out the machines that an operator has
-// named in one of the claims: they share their member on purpose.
+// SharedMembersOf looks at all groups, because they depend on one quorum. It leaves out a member if the claims show that an
+// operator has declared each of its machines.
 func SharedMembersOf(s *slots.Snapshot, claims ...slots.MemberClaim) SharedMembers {
 	machines := SharedMembers{}
+	hasUndeclared := map[string]bool{}
 	for _, g := range s.Groups {
 		for _, a := range g.Agents {
-			isDeclared := func(c slots.MemberClaim) bool {
+			if a.Member == "" {
+				continue
+			}
+			machines[a.Member] = append(machines[a.Member], cmp.Or(a.Hostname, a.ID))
+
+			declares := func(c slots.MemberClaim) bool {
 				return c.Source == slots.ClaimOperator && c.Member == a.Member && c.Machine == a.ID
 			}
-			if a.Member != "" && !slices.ContainsFunc(claims, isDeclared) {
-				machines[a.Member] = append(machines[a.Member], cmp.Or(a.Hostname, a.ID))
+			if !slices.ContainsFunc(claims, declares) {
+				hasUndeclared[a.Member] = true
 			}
 		}
 	}
@@ -42,7 +48,7 @@ func SharedMembersOf(s *slots.Snapshot, claims ...slots.MemberClaim) SharedMembe
 		slices.Sort(names)
 		machines[member] = slices.Compact(names)
 	}
-	maps.DeleteFunc(machines, func(_ string, names []string) bool { return len(names) == 1 })
+	maps.DeleteFunc(machines, func(member string, names []string) bool { return len(names) == 1 || !hasUndeclared[member] })
 	if len(machines) == 0 {
 		return nil // as in a plan that was decoded
 	}

@@ -53,7 +53,7 @@ func WhyWithoutAgent(c slots.MemberClaim) string {
 		name = " (" + c.Hostname + ")"
 	}
 	return fmt.Sprintf("the agent with the id %s%s does not respond. That is harmless while the machine is off or rebooting. "+
-		"If it was reinstalled, it has a new id, and its reboots can cost the quorum", c.Machine, name)
+		"If it was reinstalled or renamed, the claim does not fit it any more, and its reboots can cost the quorum", c.Machine, name)
 }
 
 // UnknownClaims returns those claims of operators whose ID is neither that of an agent, present or past, nor that of a

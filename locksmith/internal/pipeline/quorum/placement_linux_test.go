@@ -119,8 +119,14 @@ func TestReplacedClaimLeavesTheOthers(t *testing.T) {
 		t.Errorf("the former member has the claims %v", stale)
 	}
 
+	g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: "new"}, Setting: "one"}
+	p, err := g.Locate(t.Context())
+	testenv.Must(t, err)
+	testenv.Must(t, g.Renew(t.Context(), p))
+	claim("one/vm", "new", "host operator", "new setting") // the agent's claim is enough
+
 	member.Name = "rack/one"
-	claim("rack/one", "other", "host operator", "other operator", "vm operator")
+	claim("rack/one", "other", "host operator", "other operator", "new setting")
 }
 
 func TestRequiredClaims(t *testing.T) {

@@ -87,37 +87,39 @@ func (r *Roster) canSpare(n int) bool {
 	return voters-n > voters/2
 }
 
-// Claim records an operator's word that the machine with this id runs a member. If the member is given as MEMBER/OLD, the same
-// transaction removes its claims for the machine with the id OLD, so the member is never without a claim.
+// Claim records an operator's word that the machine with this id runs a member. If the member is given as MEMBER/OLD, that
+// replaces its claims for the machine with the id OLD.
 func (r *Roster) Claim(ctx context.Context, member, machine string) ([]slots.MemberClaim, error) {
 	if err := (slots.Record{ID: machine}).Check(); err != nil {
 		return nil, err
 	}
-	member, replaced, err := r.cutReplaced(member)
+
+	name, old, hasSlash := strings.Cut(member, "/")
+	if _, err := r.find(member); hasSlash && errors.Is(err, errNoMember) { // the name of a member may have a slash too
+		return r.replace(ctx, name, old, machine)
+	}
+	return r.declare(ctx, []string{member}, machine, nil)
+}
+
+// replace removes a member's claims for the id old, and those that a former member of its name has left. Unless the machine has
+// a claim already, the same transaction makes one. So the member is never without a claim.
+func (r *Roster) replace(ctx context.Context, member, old, machine string) ([]slots.MemberClaim, error) {
+	m, err := r.find(member)
 	if err != nil {
 		return nil, err
 	}
-	return r.declare(ctx, []string{member}, machine, replaced)
-}
-
-// cutReplaced returns the member of MEMBER/OLD, and its claims for OLD. They include those of a former member of its name.
-// The name of a member may itself have a slash.
-func (r *Roster) cutReplaced(name string) (member string, replaced []slots.MemberClaim, err error) {
-	member, old, hasOld := strings.Cut(name, "/")
-	if _, err := r.find(name); !hasOld || !errors.Is(err, errNoMember) {
-		return name, nil, nil
-	}
-	m, err := r.find(member)
-	if err != nil {
-		return "", nil, err
-	}
-
 	former := slices.DeleteFunc(slices.Clone(r.Stale), func(c slots.MemberClaim) bool { return c.Member != m.Name })
-	replaced = slices.DeleteFunc(slices.Concat(m.Claims, former), func(c slots.MemberClaim) bool { return c.Machine != old })
+	replaced := slices.DeleteFunc(slices.Concat(m.Claims, former), func(c slots.MemberClaim) bool { return c.Machine != old })
 	if old == "" || len(replaced) == 0 {
-		return "", nil, fmt.Errorf("member %s has no claim for the id %q: 'locksmithctl members -o json' shows the ids", m.Name, old)
+		return nil, fmt.Errorf("member %s has no claim for the id %q: 'locksmithctl members -o json' shows the ids", m.Name, old)
 	}
-	return member, replaced, nil
+
+	// The claim of the machine's agent is enough. It follows the member when that moves, and an operator's would not.
+	kept := slices.DeleteFunc(slices.Clone(m.Claims), func(c slots.MemberClaim) bool { return c.Machine != machine })
+	if machine != old && len(kept) > 0 {
+		return kept, r.fleet.ChangeMemberClaims(ctx, replaced, nil)
+	}
+	return r.declare(ctx, []string{member}, machine, replaced)
 }
 
 // ReplaceCommand returns the command that gives a claim to another machine. A shell refuses it until the id is filled in.
