@@ -41,7 +41,8 @@ func (c *Client) Claim(ctx context.Context, member, id string) (*Result, error) 
 func (c *Client) warnOfClaims(ctx context.Context, claims []slots.MemberClaim) {
 	const (
 		cannotTell = "cannot tell whether each claim has the id of a known machine: %s"
-		howToMend  = "In that case, replace the claim, with the id that 'locksmithd check' shows on that same machine: %s"
+		howToMend  = "In that case, replace the claim: %s\n" +
+			"Give the id that 'locksmithd check' shows on that same machine or, if it does not run the member any more, on the one that does."
 	)
 	if len(claims) == 0 {
 		return

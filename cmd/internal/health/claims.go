@@ -1,13 +1,14 @@
 package health
 
 import (
-	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/overview"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -18,25 +19,46 @@ func readClaims(ctx context.Context, c *clientv3.Client, locksmithPrefix string)
 	return claims, err
 }
 
-// voter returns the voter with the member ID of a claim, or nil.
-func (v memberView) voter(memberID string) *coordv1.MemberView {
-	for _, m := range v.Voters() {
-		if hex(m.GetId()) == memberID {
-			return m
-		}
+// isOf reports whether a claim names a member of this cluster. A restored cluster may have the same IDs of members.
+func (v memberView) isOf(c slots.MemberClaim, m *coordv1.MemberView) bool {
+	return c.MemberID == hex(m.GetId()) && c.ClusterID == hex(v.clusterID())
+}
+
+// knowsMembers reports whether claims can be compared with the members. A proxy lists only itself, without an ID.
+func (v memberView) knowsMembers() bool { return v.clusterID() != 0 && v.member(0) == nil }
+
+// addFormerMembers adds the claims that an operator has made for a machine, and whose member is gone. Agents renew their own
+// claims when a member gets a new ID, but nobody renews an operator's.
+func addFormerMembers(f *facts, found *findings) {
+	view := f.members.value
+	if !view.knowsMembers() {
+		return
 	}
-	return nil
+
+	for _, c := range f.claims.value {
+		isPresent := slices.ContainsFunc(view.GetMembers(), func(m *coordv1.MemberView) bool { return view.isOf(c, m) })
+		if isPresent || c.Source != slots.ClaimOperator || c.Machine == "" {
+			continue
+		}
+		found.add(Problem{
+			Code: ClaimWithoutMember, Subject: c.Machine,
+			Summary: fleetKindOf(ClaimWithoutMember).summary(overview.Finding{Subject: c.Machine}),
+			Cause: fmt.Sprintf("its claim is for %s with the ID %s, from before that member was removed, rebuilt or restored. "+
+				"If the machine still runs a member, its reboots can cost the quorum", c.Member, c.MemberID),
+			Commands: []string{commented("locksmithctl members", "shows the claim as gone")},
+		})
+	}
 }
 
 // claimMatters reports whether a wrong claim of a member could cost the quorum now. It cannot if the member has no vote, or is
 // down already. If the members are unknown, it may.
 func claimMatters(f *facts, found *findings, memberID string) bool {
-	if f.members.err != nil {
+	if !f.members.value.knowsMembers() {
 		return true
 	}
-	voter := f.members.value.voter(memberID)
-	return voter != nil && !slices.ContainsFunc(found.problems, func(p Problem) bool {
-		return p.Code == MemberDown && p.Subject == voter.Label()
+	return slices.ContainsFunc(f.members.value.Voters(), func(m *coordv1.MemberView) bool {
+		isDown := slices.ContainsFunc(found.problems, func(p Problem) bool { return p.Code == MemberDown && p.Subject == m.Label() })
+		return hex(m.GetId()) == memberID && !isDown
 	})
 }
 
@@ -48,13 +70,15 @@ func uncertainClaims(f *facts) (text string) {
 	if f.claims.err != nil {
 		return "; the claims of members are unknown"
 	}
-	if len(f.claims.value) == 0 && f.fleet.value.Machines == 0 { // nobody is known to use locksmith
+	view := f.members.value
+	isUnused := len(f.claims.value) == 0 && f.fleet.value.Machines == 0
+	if isUnused || !view.knowsMembers() {
 		return ""
 	}
 
 	var unclaimed, unconfirmed []string
-	for _, m := range f.members.value.Voters() {
-		claims := f.members.value.claimsOf(m, f.claims.value)
+	for _, m := range view.Voters() {
+		claims := slices.DeleteFunc(slices.Clone(f.claims.value), func(c slots.MemberClaim) bool { return !view.isOf(c, m) })
 		if len(claims) == 0 {
 			unclaimed = append(unclaimed, m.Label())
 		} else if !areConfirmed(claims) {
@@ -69,17 +93,6 @@ func uncertainClaims(f *facts) (text string) {
 		text += "; no agent has confirmed your claim for " + few(slices.Sorted(slices.Values(unconfirmed)))
 	}
 	return text
-}
-
-// claimsOf returns those claims that name a member of this cluster. A restored cluster may have the same IDs of members.
-func (v memberView) claimsOf(m *coordv1.MemberView, all []slots.MemberClaim) []slots.MemberClaim {
-	var clusterID uint64
-	for _, other := range v.GetMembers() { // m itself may be silent
-		clusterID = cmp.Or(clusterID, other.GetState().GetStatus().GetHeader().GetClusterId())
-	}
-	return slices.DeleteFunc(slices.Clone(all), func(c slots.MemberClaim) bool {
-		return c.ClusterID != hex(clusterID) || c.MemberID != hex(m.GetId())
-	})
 }
 
 // areConfirmed reports whether each machine in the claims of one member has an agent that has made a claim too.

@@ -10,6 +10,11 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// claim returns a claim in the cluster of healthy.
+func claim(memberID, machine string, source slots.ClaimSource) slots.MemberClaim {
+	return slots.MemberClaim{ClusterID: "c", MemberID: memberID, Machine: machine, Source: source}
+}
+
 // loseAgent makes the agent vanish that has claimed n3.
 func loseAgent(f *facts) {
 	finding(ClaimWithoutAgent)(f)
@@ -39,13 +44,41 @@ func TestClaimMattersWhileItsMemberVotes(t *testing.T) {
 	}
 }
 
-func TestUncertainClaimsShowWithoutAnAlarm(t *testing.T) {
-	claim := func(member, machine string, source slots.ClaimSource) slots.MemberClaim {
-		return slots.MemberClaim{ClusterID: "0", MemberID: member, Machine: machine, Source: source}
+func TestClaimsOfFormerMembers(t *testing.T) {
+	claims := []slots.MemberClaim{
+		claim("1", "vm", slots.ClaimDetected), claim("4", "host", slots.ClaimOperator), claim("2", "host", slots.ClaimOperator),
+		claim("4", "agent", slots.ClaimSetting), claim("5", "", slots.ClaimOperator),
+		{ClusterID: "f", MemberID: "2", Machine: "restored", Source: slots.ClaimOperator},
+		claim("3", "third", slots.ClaimOperator),
 	}
+	for name, c := range map[string]struct {
+		change func(*facts)
+		want   []string
+	}{
+		"all is well":             {func(*facts) {}, []string{"host", "restored"}},
+		"a member is down":        {func(f *facts) { f.silence(3) }, []string{"host", "restored"}},
+		"a member is a learner":   {func(f *facts) { f.member(3).IsLearner = true }, []string{"host", "restored"}},
+		"a proxy lists itself":    {func(f *facts) { f.member(3).Id = 0 }, nil},
+		"the members are unknown": {func(f *facts) { f.members = factOf(memberView{}, rpctypes.ErrPermissionDenied) }, nil},
+	} {
+		f := healthy()
+		f.claims.value = claims
+		c.change(f)
+
+		var got []string
+		for _, p := range judge(f).Only(Machines).Problems {
+			got = append(got, p.Subject)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: the status warns of the machines %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestUncertainClaimsShowWithoutAnAlarm(t *testing.T) {
 	vm, host := claim("1", "vm", slots.ClaimDetected), claim("1", "host", slots.ClaimOperator)
 	confirmed := []slots.MemberClaim{claim("2", "b", slots.ClaimOperator), claim("2", "b", "confirmed")}
-	external, replaced := claim("3", "", slots.ClaimOperator), claim("4", "c", slots.ClaimOperator)
+	external, replaced := claim("3", "", slots.ClaimOperator), claim("4", "", slots.ClaimOperator)
 	beforeRestore := slots.MemberClaim{ClusterID: "f", MemberID: "3", Source: slots.ClaimOperator}
 
 	for want, claims := range map[string][]slots.MemberClaim{

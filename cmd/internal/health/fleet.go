@@ -17,6 +17,7 @@ func judgeMachines(f *facts, found *findings) (State, string) {
 	}
 	fleet := f.fleet.value
 	addFindings(f, Machines, found)
+	addFormerMembers(f, found)
 	if fleet.Machines == 0 {
 		return Unused, "no reboot agents" + uncertainClaims(f)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/secrets"
 	"github.com/coordd/coordd/locksmith/overview"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 )
@@ -27,7 +28,7 @@ func healthy() *facts {
 	for id := uint64(1); id <= 3; id++ {
 		view.Members = append(view.Members, &coordv1.MemberView{Id: id, Name: fmt.Sprint("n", id), Answered: true, State: &coordv1.MemberState{
 			Status: &pb.StatusResponse{
-				Header: &pb.ResponseHeader{Revision: 77}, Leader: 1, RaftTerm: 2, RaftIndex: 9000, RaftAppliedIndex: 9000,
+				Header: &pb.ResponseHeader{ClusterId: 0xc, Revision: 77}, Leader: 1, RaftTerm: 2, RaftIndex: 9000, RaftAppliedIndex: 9000,
 				DbSize: 1e8, DbSizeInUse: 2e7, DbSizeQuota: 2e9,
 			},
 			Version: "v2", LimitUsePercent: 90, CertificateExpiresSeconds: now.Add(certificateNotice).Unix(),
@@ -186,6 +187,7 @@ var troubles = []struct {
 	{RecordDamaged, finding(RecordDamaged), "key x"},
 	{MemberShared, finding(MemberShared), "mend x"},
 	{ClaimWithoutAgent, loseAgent, "Member x is claimed"},
+	{ClaimWithoutMember, func(f *facts) { f.claims.value = []slots.MemberClaim{claim("4", "x", slots.ClaimOperator)} }, "Machine x is claimed"},
 	{RolloutFailed, finding(RolloutFailed), "Rollout x"},
 	{RolloutStuck, finding(RolloutStuck), "Rollout x"},
 	{RolloutPaused, finding(RolloutPaused), "Rollout x"},

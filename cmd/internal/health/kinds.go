@@ -79,7 +79,8 @@ const (
 	RecordDamaged    Code = "record_damaged"
 	MemberShared     Code = "member_shared"
 
-	ClaimWithoutAgent Code = "claim_without_agent"
+	ClaimWithoutAgent  Code = "claim_without_agent"
+	ClaimWithoutMember Code = "claim_without_member"
 
 	RolloutFailed Code = "rollout_failed"
 	RolloutStuck  Code = "rollout_stuck"
@@ -333,8 +334,16 @@ func fleetKinds() []fleetKind {
 			"A voter of the store runs, but the agent of the machine that is claimed for it does not. If that " +
 				"machine was reinstalled or renamed, it may reboot without a check of the quorum.",
 			"If the machine is rebooting, wait, and if its agent is only stopped, start it. Otherwise replace the claim with one for " +
-				"the present ID of that same machine, as 'locksmithctl members' says. For a machine that has left the fleet, see " +
-				"docs/guides/quorum.md#replace-a-claim.", nil,
+				"the present ID of that same machine, as 'locksmithctl members' says. If that machine does not run the member any " +
+				"more, give the ID of the one that does.", nil,
+		}},
+		{"Machine {subject} is claimed for a member that has left the store.", Kind{
+			ClaimWithoutMember, Machines, Warning,
+			"You have claimed a member for a machine, and the store has no member with that ID any more. A member that is rebuilt, " +
+				"replaced or restored may get a new ID, and its machine then reboots without a check of the quorum.",
+			"If the store has a member of that name again, renew the claim with 'locksmithctl members claim MEMBER/OLD ID'. OLD is the " +
+				"machine's ID in the claim, and ID is that of the machine that runs the member now, which may be the same. Otherwise claim " +
+				"the member's successor, if it has one, and run 'locksmithctl members forget' for the former member.", nil,
 		}},
 		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",

@@ -33,6 +33,9 @@ func Roster(w io.Writer, r *quorum.Roster) {
 	for _, c := range r.Stale {
 		printClaim(c.Member, "gone", c)
 	}
+	if slices.ContainsFunc(r.Stale, func(c slots.MemberClaim) bool { return c.Source == slots.ClaimOperator && c.Machine != "" }) {
+		fmt.Fprintln(w, "The claim of a member that is gone protects no machine. If the member is back, see 'locksmithctl help members claim'.")
+	}
 	if r.Required {
 		fmt.Fprintln(w, "Claims are required.")
 	}
