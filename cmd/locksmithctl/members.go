@@ -32,7 +32,7 @@ which the machine takes its slots, not its host name. 'locksmithd check' shows i
 or whose agent does not respond.
 
 With MEMBER/OLD, the new claim replaces those for the machine with the id OLD, as after a reinstall.
-If the member itself has got a new id, so that 'members' shows the claim as gone, OLD and ID may be the same.
+If 'members' shows the claim as gone, MEMBER is the former member's successor, and OLD and ID may be the same.
 The member keeps its other claims, and is never without one.`,
 		Example: `  locksmithctl members claim etcd-1 c988d2509fdf4cdcbed39037c56406fb
   locksmithctl members claim etcd-1/c988d2509fdf4cdcbed39037c56406fb 5d0f7b1c2e3a4b6c8d9e0f1a2b3c4d5e`,

@@ -341,9 +341,9 @@ func fleetKinds() []fleetKind {
 			ClaimWithoutMember, Machines, Warning,
 			"You have claimed a member for a machine, and the store has no member with that ID any more. A member that is rebuilt, " +
 				"replaced or restored may get a new ID, and its machine then reboots without a check of the quorum.",
-			"If the store has a member of that name again, renew the claim with 'locksmithctl members claim MEMBER/OLD ID'. OLD is the " +
-				"machine's ID in the claim, and ID is that of the machine that runs the member now, which may be the same. Otherwise claim " +
-				"the member's successor, if it has one, and run 'locksmithctl members forget' for the former member.", nil,
+			"Renew the claim with 'locksmithctl members claim MEMBER/OLD ID'. MEMBER is the name of the member's successor, OLD is the " +
+				"machine's ID in the claim, and ID is that of the machine that runs the successor, which may be the same. Only if there " +
+				"is no successor, run 'locksmithctl members forget' for the former member.", nil,
 		}},
 		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",

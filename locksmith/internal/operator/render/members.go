@@ -33,8 +33,10 @@ func Roster(w io.Writer, r *quorum.Roster) {
 	for _, c := range r.Stale {
 		printClaim(c.Member, "gone", c)
 	}
-	if slices.ContainsFunc(r.Stale, func(c slots.MemberClaim) bool { return c.Source == slots.ClaimOperator && c.Machine != "" }) {
-		fmt.Fprintln(w, "The claim of a member that is gone protects no machine. If the member is back, see 'locksmithctl help members claim'.")
+
+	isDeclared := func(c slots.MemberClaim) bool { return c.Source == slots.ClaimOperator && c.Machine != "" }
+	if !r.IsOfProxy() && slices.ContainsFunc(r.Stale, isDeclared) {
+		fmt.Fprintln(w, "The claim of a member that is gone protects no machine. If it has a successor, see 'locksmithctl help members claim'.")
 	}
 	if r.Required {
 		fmt.Fprintln(w, "Claims are required.")
@@ -44,6 +46,9 @@ func Roster(w io.Writer, r *quorum.Roster) {
 
 // UnclaimedWarning returns lines about the voters without a claim, or "".
 func UnclaimedWarning(r *quorum.Roster) string {
+	if r.IsOfProxy() {
+		return "Warning: this endpoint is a proxy that hides the members, so all claims look gone. Give --endpoint with a member's URL.\n"
+	}
 	names := r.Unclaimed()
 	if len(names) == 0 {
 		return ""

@@ -72,7 +72,7 @@ func (g *Guard) IsClaimedVoter(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if slices.Contains(votersOf(p.roster.listed), 0) { // a proxy lists itself, without an ID
+	if p.roster.IsOfProxy() {
 		return false, ErrMembersHidden
 	}
 	return len(p.voters) > 0 && p.roster.canSpare(1), nil
@@ -200,7 +200,7 @@ func (g *Guard) Renew(ctx context.Context, p *Placement) (err error) {
 			return err
 		}
 	}
-	if r.fleet == nil || g.Machine.ID == "" {
+	if r.fleet == nil || g.Machine.ID == "" || r.IsOfProxy() {
 		return nil
 	}
 	var remove []slots.MemberClaim

@@ -125,8 +125,30 @@ func TestReplacedClaimLeavesTheOthers(t *testing.T) {
 	testenv.Must(t, g.Renew(t.Context(), p))
 	claim("one/vm", "new", "host operator", "new setting") // the agent's claim is enough
 
+	member.ID++ // its successor has another name
+	member.Name = "two"
+	claim("two/host", "host", "new setting", "host operator")
+
 	member.Name = "rack/one"
-	claim("rack/one", "other", "host operator", "other operator", "new setting")
+	claim("rack/one", "other", "new setting", "host operator", "other operator")
+}
+
+func TestProxyHidesTheMembers(t *testing.T) {
+	store, member := behindNAT(t)
+	agent := func(id, setting string) *Guard {
+		g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: id}, Setting: setting, fake: running("nginx", "0::/")}
+		p, err := g.Locate(t.Context())
+		testenv.Must(t, err)
+		testenv.Must(t, g.Renew(t.Context(), p))
+		return g
+	}
+	agent("voter", "one")
+
+	member.ID, member.Name = 0, "proxy"
+	expect(t, agent("exempt", "none").Check(t.Context()).Sentences())
+	expect(t, agent("worker", "auto").Check(t.Context()).Sentences())
+	expect(t, agent("voter", "auto").Check(t.Context()).Sentences(), "quorum: "+ErrMembersHidden.Error())
+	expect(t, claimants(t, store), "voter setting")
 }
 
 func TestRequiredClaims(t *testing.T) {

@@ -93,9 +93,17 @@ func (g *Guard) check(ctx context.Context, timeout time.Duration) ([]string, err
 	}
 	e := g.effect(ctx)
 	p, err := g.locate(ctx, e)
-	if err != nil || g.IsRemote && len(p.voters) == 0 {
+	if err != nil {
 		return nil, err
 	}
+	isVoterHere := func(c slots.MemberClaim) bool { return c.IsOf(&g.Machine) && !c.IsLearner }
+	if e == stops && p.roster.IsOfProxy() && slices.ContainsFunc(p.roster.claims(), isVoterHere) {
+		return []string{ErrMembersHidden.Error()}, nil
+	}
+	if g.IsRemote && len(p.voters) == 0 {
+		return nil, nil
+	}
+
 	members := observer{store: g.Store, probeKey: g.Prefix + "/slots/probe", timeout: timeout}
 	var why []string
 	switch {

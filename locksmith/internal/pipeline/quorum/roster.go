@@ -81,6 +81,10 @@ func (r *Roster) Unclaimed() (names []string) {
 
 func (m *Member) isUnclaimed() bool { return !m.IsLearner && len(m.Claims) == 0 }
 
+// IsOfProxy reports whether etcd's gRPC proxy has answered. It lists itself, without an ID, in place of the members. All claims
+// then look stale, whether they are or not.
+func (r *Roster) IsOfProxy() bool { return slices.Contains(votersOf(r.listed), 0) }
+
 // canSpare reports whether a healthy store keeps its quorum without n voters.
 func (r *Roster) canSpare(n int) bool {
 	voters := len(votersOf(r.listed))
@@ -101,25 +105,40 @@ func (r *Roster) Claim(ctx context.Context, member, machine string) ([]slots.Mem
 	return r.declare(ctx, []string{member}, machine, nil)
 }
 
-// replace removes a member's claims for the id old, and those that a former member of its name has left. Unless the machine has
-// a claim already, the same transaction makes one. So the member is never without a claim.
+// replace removes a member's claims for the id old. Unless the machine has a claim already, the same transaction makes one. So
+// the member is never without a claim.
 func (r *Roster) replace(ctx context.Context, member, old, machine string) ([]slots.MemberClaim, error) {
 	m, err := r.find(member)
 	if err != nil {
 		return nil, err
 	}
-	former := slices.DeleteFunc(slices.Clone(r.Stale), func(c slots.MemberClaim) bool { return c.Member != m.Name })
-	replaced := slices.DeleteFunc(slices.Concat(m.Claims, former), func(c slots.MemberClaim) bool { return c.Machine != old })
+	replaced := r.replaceable(m, old)
 	if old == "" || len(replaced) == 0 {
 		return nil, fmt.Errorf("member %s has no claim for the id %q: 'locksmithctl members -o json' shows the ids", m.Name, old)
 	}
 
 	// The claim of the machine's agent is enough. It follows the member when that moves, and an operator's would not.
-	kept := slices.DeleteFunc(slices.Clone(m.Claims), func(c slots.MemberClaim) bool { return c.Machine != machine })
+	kept := claimsFor(machine, m.Claims)
 	if machine != old && len(kept) > 0 {
 		return kept, r.fleet.ChangeMemberClaims(ctx, replaced, nil)
 	}
 	return r.declare(ctx, []string{member}, machine, replaced)
+}
+
+// replaceable returns the claims for a machine that a member has, or a former member of its name. If there are none, the member
+// succeeds one of another name, and the result has the machine's claims of former members.
+func (r *Roster) replaceable(m *Member, machine string) []slots.MemberClaim {
+	former := claimsFor(machine, r.Stale)
+	ofItsName := slices.DeleteFunc(slices.Clone(former), func(c slots.MemberClaim) bool { return c.Member != m.Name })
+	if found := slices.Concat(claimsFor(machine, m.Claims), ofItsName); len(found) > 0 {
+		return found
+	}
+	return former
+}
+
+// claimsFor returns the claims with a machine's id.
+func claimsFor(machine string, all []slots.MemberClaim) []slots.MemberClaim {
+	return slices.DeleteFunc(slices.Clone(all), func(c slots.MemberClaim) bool { return c.Machine != machine })
 }
 
 // ReplaceCommand returns the command that gives a claim to another machine. A shell refuses it until the id is filled in.
