@@ -32,7 +32,6 @@ which the machine takes its slots, not its host name. 'locksmithd check' shows i
 or whose agent does not respond.
 
 With MEMBER/OLD, the new claim replaces those for the machine with the id OLD, as after a reinstall.
-If 'members' shows the claim as gone, MEMBER is the former member's successor, and OLD and ID may be the same.
 The member keeps its other claims, and is never without one.`,
 		Example: `  locksmithctl members claim etcd-1 c988d2509fdf4cdcbed39037c56406fb
   locksmithctl members claim etcd-1/c988d2509fdf4cdcbed39037c56406fb 5d0f7b1c2e3a4b6c8d9e0f1a2b3c4d5e`,
@@ -57,11 +56,14 @@ because it might run one of them.`,
 
 func newForgetClaimsCommand(s *session) *cobra.Command {
 	return s.rosterCommand(&cobra.Command{
-		Use:   "forget MEMBER",
+		Use:   "forget MEMBER[/ID]",
 		Short: "Remove the claims of a member",
 		Long: `forget removes all claims of a member, and the declaration that it is external. An agent that finds the
 member on its machine claims it again within a minute. Without a claim, that machine may reboot without a
-check of the quorum, so correct a wrong claim with 'members claim MEMBER/OLD ID' instead.`,
+check of the quorum, so correct a wrong claim with 'members claim MEMBER/OLD ID' instead.
+
+With MEMBER/ID, forget removes only a claim that 'members' shows as gone, for the machine with this id.
+Use that when you have claimed the member's successor for the machine.`,
 		Example: `  locksmithctl members forget etcd-1`,
 		Args:    cobra.ExactArgs(1),
 	}, "forgetting", func(ctx context.Context, args []string) error {

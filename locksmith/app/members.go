@@ -80,7 +80,7 @@ func (c *Client) DeclareExternal(ctx context.Context, members []string) (*Result
 	return c.did(err, claims, "Would declare "+what, "Declared "+what)
 }
 
-// ForgetClaims removes all claims of a member.
+// ForgetClaims removes all claims of a member. With MEMBER/ID, it removes those of a former member for one machine.
 func (c *Client) ForgetClaims(ctx context.Context, member string) (*Result, error) {
 	r, err := quorum.ReadRoster(ctx, c.Store, c.Group.Fleet)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/locksmith/overview"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // readClaims reads which machines run the members of the store.
@@ -45,6 +46,8 @@ func addFormerMembers(f *facts, found *findings) {
 			Summary: fleetKindOf(ClaimWithoutMember).summary(overview.Finding{Subject: c.Machine}),
 			Cause: fmt.Sprintf("its claim is for %s with the ID %s, from before that member was removed, rebuilt or restored. "+
 				"If the machine still runs a member, its reboots can cost the quorum", c.Member, c.MemberID),
+			Remedy: "If the machine runs the member's successor, claim that for it with 'locksmithctl members claim'. " +
+				"Then remove the old claim: locksmithctl members forget " + input.ShellWord(c.MemberID+"/"+c.Machine),
 			Commands: []string{commented("locksmithctl members", "shows the claim as gone")},
 		})
 	}

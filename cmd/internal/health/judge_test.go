@@ -187,7 +187,7 @@ var troubles = []struct {
 	{RecordDamaged, finding(RecordDamaged), "key x"},
 	{MemberShared, finding(MemberShared), "mend x"},
 	{ClaimWithoutAgent, loseAgent, "Member x is claimed"},
-	{ClaimWithoutMember, func(f *facts) { f.claims.value = []slots.MemberClaim{claim("4", "x", slots.ClaimOperator)} }, "Machine x is claimed"},
+	{ClaimWithoutMember, func(f *facts) { f.claims.value = []slots.MemberClaim{claim("4", "x", slots.ClaimOperator)} }, "locksmithctl members forget 4/x"},
 	{RolloutFailed, finding(RolloutFailed), "Rollout x"},
 	{RolloutStuck, finding(RolloutStuck), "Rollout x"},
 	{RolloutPaused, finding(RolloutPaused), "Rollout x"},

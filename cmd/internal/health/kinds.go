@@ -341,9 +341,8 @@ func fleetKinds() []fleetKind {
 			ClaimWithoutMember, Machines, Warning,
 			"You have claimed a member for a machine, and the store has no member with that ID any more. A member that is rebuilt, " +
 				"replaced or restored may get a new ID, and its machine then reboots without a check of the quorum.",
-			"Renew the claim with 'locksmithctl members claim MEMBER/OLD ID'. MEMBER is the name of the member's successor, OLD is the " +
-				"machine's ID in the claim, and ID is that of the machine that runs the successor, which may be the same. Only if there " +
-				"is no successor, run 'locksmithctl members forget' for the former member.", nil,
+			"If the machine runs the member's successor, claim that for it with 'locksmithctl members claim'. Then remove the old claim " +
+				"with 'locksmithctl members forget MEMBER/ID', where MEMBER is the former member's ID, and ID is the machine's.", nil,
 		}},
 		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",

@@ -36,7 +36,7 @@ func Roster(w io.Writer, r *quorum.Roster) {
 
 	isDeclared := func(c slots.MemberClaim) bool { return c.Source == slots.ClaimOperator && c.Machine != "" }
 	if !r.IsOfProxy() && slices.ContainsFunc(r.Stale, isDeclared) {
-		fmt.Fprintln(w, "The claim of a member that is gone protects no machine. If it has a successor, see 'locksmithctl help members claim'.")
+		fmt.Fprintln(w, "The claim of a member that is gone protects no machine. Claim its successor, and see 'locksmithctl help members forget'.")
 	}
 	if r.Required {
 		fmt.Fprintln(w, "Claims are required.")

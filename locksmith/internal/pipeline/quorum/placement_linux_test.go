@@ -112,25 +112,44 @@ func TestReplacedClaimLeavesTheOthers(t *testing.T) {
 	claim("one/old", "vm", "host operator", "vm operator")
 	claim("one/vm", "vm", "host operator", "vm operator")
 
-	member.ID++ // it is replaced by one of the same name, on the same machines
-	claim("one/host", "host", "vm operator", "host operator")
-	claim("one/vm", "vm", "host operator", "vm operator")
-	if stale := roster(t, store).Stale; len(stale) > 0 {
-		t.Errorf("the former member has the claims %v", stale)
-	}
-
 	g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: "new"}, Setting: "one"}
 	p, err := g.Locate(t.Context())
 	testenv.Must(t, err)
 	testenv.Must(t, g.Renew(t.Context(), p))
 	claim("one/vm", "new", "host operator", "new setting") // the agent's claim is enough
 
-	member.ID++ // its successor has another name
-	member.Name = "two"
-	claim("two/host", "host", "new setting", "host operator")
-
 	member.Name = "rack/one"
-	claim("rack/one", "other", "new setting", "host operator", "other operator")
+	claim("rack/one", "other", "host operator", "other operator", "new setting")
+}
+
+func TestStaleClaimIsForgottenAlone(t *testing.T) {
+	store, member := behindNAT(t)
+	claim := func(machine string) {
+		_, err := roster(t, store).Claim(t.Context(), "one", machine)
+		testenv.Must(t, err)
+	}
+	forget := func(name string) error {
+		_, err := roster(t, store).Forget(t.Context(), name)
+		return err
+	}
+	claim("host")
+	claim("vm")
+	former := hex(member.ID)
+	if forget(former+"/vm") == nil {
+		t.Error("the claim of a present member is forgotten")
+	}
+
+	member.ID++
+	claim("vm")
+	testenv.Must(t, forget(former+"/vm"))
+	if r := roster(t, store); len(r.Stale) != 1 || r.Stale[0].Machine != "host" || len(r.Unclaimed()) > 0 {
+		t.Errorf("the claims are %+v", r.claims())
+	}
+
+	member.ID = 0 // behind a proxy, the successor's claim looks stale too
+	if forget("one/vm") == nil {
+		t.Error("a claim is forgotten through a proxy")
+	}
 }
 
 func TestProxyHidesTheMembers(t *testing.T) {

@@ -112,7 +112,7 @@ func (r *Roster) replace(ctx context.Context, member, old, machine string) ([]sl
 	if err != nil {
 		return nil, err
 	}
-	replaced := r.replaceable(m, old)
+	replaced := claimsFor(old, m.Claims)
 	if old == "" || len(replaced) == 0 {
 		return nil, fmt.Errorf("member %s has no claim for the id %q: 'locksmithctl members -o json' shows the ids", m.Name, old)
 	}
@@ -123,17 +123,6 @@ func (r *Roster) replace(ctx context.Context, member, old, machine string) ([]sl
 		return kept, r.fleet.ChangeMemberClaims(ctx, replaced, nil)
 	}
 	return r.declare(ctx, []string{member}, machine, replaced)
-}
-
-// replaceable returns the claims for a machine that a member has, or a former member of its name. If there are none, the member
-// succeeds one of another name, and the result has the machine's claims of former members.
-func (r *Roster) replaceable(m *Member, machine string) []slots.MemberClaim {
-	former := claimsFor(machine, r.Stale)
-	ofItsName := slices.DeleteFunc(slices.Clone(former), func(c slots.MemberClaim) bool { return c.Member != m.Name })
-	if found := slices.Concat(claimsFor(machine, m.Claims), ofItsName); len(found) > 0 {
-		return found
-	}
-	return former
 }
 
 // claimsFor returns the claims with a machine's id.
@@ -173,13 +162,35 @@ func (r *Roster) declare(ctx context.Context, members []string, machine string, 
 	return added, r.fleet.ChangeMemberClaims(ctx, replaced, added)
 }
 
-// Forget removes all claims of a present or former member. Agents that run it claim it again.
+// Forget removes all claims of a present or former member. Agents that run it claim it again. If the member is given as
+// MEMBER/ID, it removes only stale claims, and only those for the machine with that id.
 func (r *Roster) Forget(ctx context.Context, member string) ([]slots.MemberClaim, error) {
-	removed := slices.DeleteFunc(r.claims(), func(c slots.MemberClaim) bool { return c.Member != member && c.MemberID != member })
+	removed := claimsOf(member, r.claims())
+	if name, machine, hasSlash := strings.Cut(member, "/"); hasSlash && len(removed) == 0 {
+		return r.forgetStale(ctx, name, machine)
+	}
 	if len(removed) == 0 {
 		return nil, fmt.Errorf("no claim names a member %q", member)
 	}
 	return removed, r.fleet.ChangeMemberClaims(ctx, removed, nil)
+}
+
+// forgetStale removes the claims of a former member for one machine. They protect nothing, so no machine loses anything.
+func (r *Roster) forgetStale(ctx context.Context, member, machine string) ([]slots.MemberClaim, error) {
+	if r.IsOfProxy() {
+		return nil, errors.New("this endpoint is a proxy that hides which members are gone: give --endpoint with a member's URL")
+	}
+	removed := claimsFor(machine, claimsOf(member, r.Stale))
+	if len(removed) == 0 {
+		return nil, fmt.Errorf("no member %q that is gone has a claim for the id %q: "+
+			"to correct the claim of a present member, see 'locksmithctl help members claim'", member, machine)
+	}
+	return removed, r.fleet.ChangeMemberClaims(ctx, removed, nil)
+}
+
+// claimsOf returns the claims with a member's name or id.
+func claimsOf(member string, all []slots.MemberClaim) []slots.MemberClaim {
+	return slices.DeleteFunc(slices.Clone(all), func(c slots.MemberClaim) bool { return c.Member != member && c.MemberID != member })
 }
 
 // PresentClaims returns the claims that are not stale.
