@@ -87,8 +87,15 @@ func (c *Client) ForgetClaims(ctx context.Context, member string) (*Result, erro
 		return nil, err
 	}
 	claims, err := r.Forget(ctx, member)
+	if err != nil {
+		return nil, err
+	}
+
 	what := "the claims of member " + render.Cell(member) + ".\n"
-	return c.did(err, claims, "Would forget "+what, "Forgot "+what)
+	if first := claims[0]; member != first.Member && member != first.MemberID {
+		what = "the claim of the former member " + render.Cell(first.Member) + " for " + render.Cell(first.Machine) + ".\n"
+	}
+	return c.did(nil, claims, "Would forget "+what, "Forgot "+what)
 }
 
 // RequireClaims sets whether machines wait while a voter has no claim.

@@ -28,6 +28,10 @@ func (v memberView) isOf(c slots.MemberClaim, m *coordv1.MemberView) bool {
 // knowsMembers reports whether claims can be compared with the members. A proxy lists only itself, without an ID.
 func (v memberView) knowsMembers() bool { return v.clusterID() != 0 && v.member(0) == nil }
 
+// claimSuccessor is the first step of the remedy for ClaimWithoutMember.
+const claimSuccessor = "If the member has a successor, claim that with 'locksmithctl members claim' for each machine that runs it. " +
+	"Give the ID that the machine has now, which is a new one after a reinstall."
+
 // addFormerMembers adds the claims that an operator has made for a machine, and whose member is gone. Agents renew their own
 // claims when a member gets a new ID, but nobody renews an operator's.
 func addFormerMembers(f *facts, found *findings) {
@@ -46,8 +50,7 @@ func addFormerMembers(f *facts, found *findings) {
 			Summary: fleetKindOf(ClaimWithoutMember).summary(overview.Finding{Subject: c.Machine}),
 			Cause: fmt.Sprintf("its claim is for %s with the ID %s, from before that member was removed, rebuilt or restored. "+
 				"If the machine still runs a member, its reboots can cost the quorum", c.Member, c.MemberID),
-			Remedy: "If the machine runs the member's successor, claim that for it with 'locksmithctl members claim'. " +
-				"Then remove the old claim: locksmithctl members forget " + input.ShellWord(c.MemberID+"/"+c.Machine),
+			Remedy:   claimSuccessor + " Then remove the old claim: locksmithctl members forget " + input.ShellWord(c.MemberID+"/"+c.Machine),
 			Commands: []string{commented("locksmithctl members", "shows the claim as gone")},
 		})
 	}

@@ -341,8 +341,8 @@ func fleetKinds() []fleetKind {
 			ClaimWithoutMember, Machines, Warning,
 			"You have claimed a member for a machine, and the store has no member with that ID any more. A member that is rebuilt, " +
 				"replaced or restored may get a new ID, and its machine then reboots without a check of the quorum.",
-			"If the machine runs the member's successor, claim that for it with 'locksmithctl members claim'. Then remove the old claim " +
-				"with 'locksmithctl members forget MEMBER/ID', where MEMBER is the former member's ID, and ID is the machine's.", nil,
+			claimSuccessor + " Then remove the old claim with 'locksmithctl members forget MEMBER/ID', where MEMBER is the former " +
+				"member's ID, and ID is the machine's ID in that claim.", nil,
 		}},
 		{"Machine {subject} of {group} is missing.", Kind{
 			MachineMissing, Machines, Warning, "A machine is off or cut off, and not for a reboot.",

@@ -114,7 +114,8 @@ func (r *Roster) replace(ctx context.Context, member, old, machine string) ([]sl
 	}
 	replaced := claimsFor(old, m.Claims)
 	if old == "" || len(replaced) == 0 {
-		return nil, fmt.Errorf("member %s has no claim for the id %q: 'locksmithctl members -o json' shows the ids", m.Name, old)
+		return nil, fmt.Errorf("member %s has no claim for the id %q: 'locksmithctl members -o json' shows the ids. "+
+			"If that claim is gone, make the new one without the old id", m.Name, old)
 	}
 
 	// The claim of the machine's agent is enough. It follows the member when that moves, and an operator's would not.
