@@ -66,13 +66,16 @@ func Token(t *testing.T, url string) string {
 	return Retry(t, func(ctx context.Context) (string, error) { return cluster.Login(ctx, url) })
 }
 
+// retryDelay is the pause before a call is repeated.
+const retryDelay = 100 * time.Millisecond
+
 // Retry makes a call until it succeeds. It repeats after the given errors, and after those that a busy machine
 // causes: a lost leader, a timeout, overload. Other errors fail the test.
 func Retry[R any](t *testing.T, call func(context.Context) (R, error), also ...error) R {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
 	defer cancel()
-	for ; ; time.Sleep(100 * time.Millisecond) {
+	for ; ; time.Sleep(retryDelay) {
 		r, err := call(ctx)
 		if err == nil {
 			return r

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -67,14 +68,22 @@ func (r *recorder) take() []event {
 // follow watches a prefix until it has seen all events up to revision last, which must be that of an event under the
 // prefix. If last is 0, it returns nil when ctx ends.
 //
-// A server that has restarted or received a snapshot does not know earlier tokens. After a new connection, etcd's client may
-// show it one, and then ends the watch. Programs must watch again, and so does follow.
+// etcd's client logs in whenever it opens a new stream, and that can end the watch in two ways. The login can fail, for
+// example at a member that is stopping, and the client does not repeat it (etcd-io/etcd#15539). Or the client shows an
+// earlier token to a server that has restarted or received a snapshot. Programs must watch again, and so does follow.
 func (r *recorder) follow(ctx context.Context, c *clientv3.Client, prefix string, last int64) error {
 	for {
 		err := r.watch(ctx, c, prefix, last)
-		if err == nil || err.Error() != rpctypes.ErrGRPCInvalidAuthToken.Error() {
+		if err == nil {
+			return nil
+		}
+
+		// The client keeps only the text of a refusal.
+		isOldToken := err.Error() == rpctypes.ErrGRPCInvalidAuthToken.Error()
+		if !isOldToken && !IsTransient(err) {
 			return err
 		}
+		time.Sleep(retryDelay)
 	}
 }
 
@@ -102,7 +111,7 @@ func (r *recorder) watch(ctx context.Context, c *clientv3.Client, prefix string,
 			return nil
 		}
 	}
-	if last == 0 {
+	if last == 0 && ctx.Err() != nil {
 		return nil
 	}
 	return errors.Join(errors.New("the watch ended early"), ctx.Err())

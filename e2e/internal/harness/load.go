@@ -14,7 +14,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -36,10 +35,9 @@ type Load struct {
 	answered  []atomic.Int64 // successful rounds of each worker
 	rushUntil atomic.Int64   // in Unix nanoseconds
 
-	watches  []*recorder
-	watching errgroup.Group
-	unwatch  func()
-	past     []event // the compacted history
+	watches []*recorder
+	unwatch func()  // ends the watches, and waits for that
+	past    []event // the compacted history
 
 	mu         sync.Mutex
 	acks       []event
@@ -80,15 +78,25 @@ func StartLoad(t *testing.T, c *cluster.Cluster, endpoints ...string) *Load {
 	return l
 }
 
-// Watch lets each client also watch all changes.
+// Watch lets each client also watch all changes. A watch that ends for good fails the test, and says why.
 func (l *Load) Watch(t *testing.T) *Load {
-	var ctx context.Context
-	ctx, l.unwatch = context.WithCancel(t.Context())
-	for _, c := range l.Clients {
+	ctx, cancel := context.WithCancel(t.Context())
+	var watching sync.WaitGroup
+	for i, c := range l.Clients {
 		r := new(recorder)
 		l.watches = append(l.watches, r)
-		l.watching.Go(func() error { return r.follow(ctx, c, loadPrefix, 0) })
+		watching.Go(func() {
+			if err := r.follow(ctx, c, loadPrefix, 0); err != nil {
+				t.Errorf("watch %d has ended: %v", i, err)
+			}
+		})
 	}
+
+	l.unwatch = func() {
+		cancel()
+		watching.Wait()
+	}
+	t.Cleanup(l.unwatch)
 	return l
 }
 
@@ -240,7 +248,7 @@ func (l *Load) Check(t *testing.T) {
 	l.Stop()
 	history, _ := l.history(t)
 	l.unwatch()
-	if err := errors.Join(checkAcks(history, l.acks), l.stale, l.watching.Wait()); err != nil {
+	if err := errors.Join(checkAcks(history, l.acks), l.stale); err != nil {
 		t.Error(err)
 	}
 	t.Logf("%d writes acknowledged, %d increments with an unknown result", len(l.acks), l.unknown)
