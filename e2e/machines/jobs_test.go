@@ -51,7 +51,10 @@ func (j jobs) awaitNoProblem() {
 // awaitRun waits until exactly n runs have begun, and returns the machine of the last.
 func (j jobs) awaitRun(n int) *machines.Machine {
 	j.Helper()
-	out := strings.TrimSpace(j.await(j.a, fmt.Sprintf("cat /srv/shared/runs; test $(wc -l < /srv/shared/runs) = %d", n)))
+
+	// A run can begin at any moment, so the lines that are printed must be the ones that are counted.
+	script := fmt.Sprintf("awk '{ print } END { exit NR != %d }' /srv/shared/runs", n)
+	out := strings.TrimSpace(j.await(j.a, script))
 	return j.Machines[out[len(out)-1]-'a']
 }
 
