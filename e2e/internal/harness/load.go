@@ -78,7 +78,7 @@ func StartLoad(t *testing.T, c *cluster.Cluster, endpoints ...string) *Load {
 	return l
 }
 
-// Watch lets each client also watch all changes. A watch that ends for good fails the test, and says why.
+// Watch lets each client also watch all changes. If a watch cannot be resumed, the test fails with its error.
 func (l *Load) Watch(t *testing.T) *Load {
 	ctx, cancel := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
