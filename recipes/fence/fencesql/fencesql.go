@@ -1,9 +1,13 @@
 // Package fencesql fences the rows of a database. A table of marks remembers the highest tokens that were admitted, and
 // the transaction that writes also checks the token. It works through database/sql on PostgreSQL, SQLite (3.24 or later),
-// MySQL and MariaDB (with InnoDB tables), with any driver.
+// MySQL and MariaDB (with InnoDB tables), with any driver. The SQL routine coordd_fence, which "coordctl fence schema"
+// prints, uses the same table, so programs in other languages can share a lock with users of this package.
 //
 // The check locks the mark's row until the transaction ends. So a superseded holder cannot change what the transaction
 // reads afterwards, and everything that it wrote before is visible. Make the check the first statement.
+//
+// In MySQL and MariaDB, TRUNCATE and DDL statements commit the transaction implicitly, and the statements after them are
+// not fenced. Use DELETE instead of TRUNCATE, and change the schema outside of fenced transactions.
 //
 // A transaction that fails, by a serialization failure or a deadlock (SQLSTATE class 40) or because SQLite was busy, has
 // written neither mark nor data. The driver's error is in the error's chain: run the transaction again. SQLite fails as
@@ -13,14 +17,13 @@
 // PostgreSQL does so when idle_in_transaction_session_timeout is set, MySQL and MariaDB after wait_timeout, SQLite when the
 // process dies. Contexts limit the wait.
 //
-// An administrator may delete a row of the table to accept the tokens of another cluster, or to undo a made-up token.
-// Until the next token arrives, superseded holders are admitted again.
+// After the cluster is restored from a backup, an administrator must update the cluster ID in the table. Deleting a row
+// admits superseded holders again until the next token arrives. docs/guides/fencing.md has both procedures.
 package fencesql
 
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"math"
 
@@ -47,37 +50,41 @@ func NewMySQL(db *sql.DB, resource string, slots ...string) *Guard {
 
 // Advance raises the mark to t, in its own transaction. When it returns nil, transactions with tokens that t superseded
 // have ended, and new ones are refused. A holder calls it before it first reads what it will write. The errors are
-// those of Admit.
+// those of Admit. A service does that for its callers by calling Advance from the function of fence.NewConfirmedGuard.
 func (g *Guard) Advance(ctx context.Context, t fence.Token) error {
-	return g.Do(ctx, t, func(*sql.Tx) error { return nil })
+	return g.Do(ctx, t, writeNothing)
 }
 
 // Do raises the mark to t, runs write, and commits both or neither: if write fails or panics, the transaction is rolled
 // back. Transactions for one slot run one at a time. The errors are those of Admit, of write, and of the commit. If the
 // connection breaks during the commit, its outcome is unknown; a repeated Do passes unless t was superseded.
-func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error) (err error) {
-	tx, err := g.db.BeginTx(ctx, nil)
+//
+// Do calls write at most once. If PostgreSQL reports a serialization failure before that, Do raises the mark in a
+// transaction of its own and starts again. The mark then stays raised even if write fails.
+//
+// Concurrent calls with the same token and sql.DB queue inside the process, even if they use different guards. So a
+// frozen process delays the next holder by one idle timeout of the database, or by two if a transaction was slow.
+//
+// In MySQL and MariaDB, Do checks t again before it commits. If a statement of write has committed implicitly and t was
+// superseded afterwards, Do returns fence.ErrStale. It cannot undo the statements that write has run in that case. The
+// second check needs the connection, so write should close its sql.Rows.
+func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error) error {
+	turn, err := awaitTurn(ctx, g.db, t)
 	if err != nil {
-		return fmt.Errorf("fencesql: begin: %w", err)
+		return fmt.Errorf("fencesql: wait for other transactions with this token: %w", err)
 	}
-	defer func() {
-		if failed := tx.Rollback(); failed != nil && !errors.Is(failed, sql.ErrTxDone) { // done after a commit
-			err = errors.Join(err, fmt.Errorf("fencesql: roll back: %w", failed))
-		}
-	}()
-	if err := g.Admit(ctx, tx, t); err != nil {
-		return err
+	defer turn.end()
+
+	c := call{guard: g, token: t, turn: turn}
+	if g.dialect.commitsImplicitly {
+		return c.runAndCheckAgain(ctx, write)
 	}
-	if err := write(tx); err != nil {
-		return err
-	}
-	if err := tx.Commit(); err != nil {
-		return fmt.Errorf("fencesql: commit: %w", err)
-	}
-	return nil
+	return c.runAndRetry(ctx, write)
 }
 
-// Admit raises the mark to t as part of tx. It should be the first statement of tx; any isolation level is sufficient.
+// Admit raises the mark to t as part of tx, at any isolation level. Make it the first statement of tx: in MySQL and
+// MariaDB, an earlier read fixes a snapshot that may lack the last writes of the former holder.
+//
 // If it fails, roll tx back. The error is fence.ErrStale for a stale token, fence.ErrIncomparable for a
 // token of another cluster, resource or slot, and the database's for everything else.
 func (g *Guard) Admit(ctx context.Context, tx *sql.Tx, t fence.Token) error {
@@ -107,13 +114,9 @@ func (g *Guard) lock(ctx context.Context, tx *sql.Tx, t fence.Token) (fence.Mark
 	if err != nil {
 		return fence.Mark{}, err
 	}
+
 	r := rowOf(first)
-	if _, err := tx.ExecContext(ctx, g.dialect.lock, r.arguments()...); err != nil {
-		return fence.Mark{}, err
-	}
-	err = tx.QueryRowContext(ctx, g.dialect.read, r.resource, r.slot).
-		Scan(&r.cluster, &r.epoch, &r.write.revision, &r.write.attempt, &r.all.revision, &r.all.attempt)
-	if err != nil {
+	if err := g.dialect.lock(ctx, tx, &r); err != nil {
 		return fence.Mark{}, err
 	}
 	return r.mark()

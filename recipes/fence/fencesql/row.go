@@ -1,6 +1,7 @@
 package fencesql
 
 import (
+	"database/sql"
 	"errors"
 	"fmt"
 	"strconv"
@@ -34,6 +35,11 @@ func rowOf(m fence.Mark) row {
 // arguments returns the values of markColumns, the resource and the slot.
 func (r row) arguments() []any {
 	return []any{r.cluster, r.epoch, r.write.revision, r.write.attempt, r.all.revision, r.all.attempt, r.resource, r.slot}
+}
+
+// scan reads the values of markColumns.
+func (r *row) scan(result *sql.Row) error {
+	return result.Scan(&r.cluster, &r.epoch, &r.write.revision, &r.write.attempt, &r.all.revision, &r.all.attempt)
 }
 
 // mark is the inverse of rowOf. The highest token is exclusive if it is the last exclusive one, and shared otherwise.
