@@ -72,6 +72,7 @@ var commands = []command{
 	{"app", "coordctl latch wait index", outcome{}},
 	{"app", "coordctl latch delete index", outcome{}},
 	{"app", "coordctl elect app/office my-proposal", outcome{runs: "my-proposal"}},
+	{"app", "coordctl fence schema postgres", outcome{}},
 	{"app", "coordctl epoch", outcome{}},
 	{"app", "coordctl epoch bump", outcome{}},
 	{"app", "coordctl endpoint health", outcome{}},

@@ -43,6 +43,7 @@ help 'coordctl watch * -- systemctl *' until 'coordctl put /config/limit 20 && p
 sleep 2
 help 'coordctl undo * --to *' 2026-12-22T10:00=now 10=1 minutes=second
 help 'coordctl epoch'
+help 'coordctl fence schema *' | has coordd_fence
 
 # hold NAME ARGUMENT...: starts coordctl in the background, and waits until it holds or leads.
 hold() {

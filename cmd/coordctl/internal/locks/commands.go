@@ -1,4 +1,4 @@
-// Package locks implements the commands for locks, elections, semaphores, barriers, latches and jobs, on top of package recipes.
+// Package locks implements the commands for locks, elections, semaphores, barriers, latches, jobs and fencing, on top of package recipes.
 package locks
 
 import "github.com/coordd/coordd/cmd/coordctl/internal/cli"
@@ -15,5 +15,6 @@ func Commands() []cli.Command {
 		cli.WithFlags(locksCommand),
 		jobsCommand,
 		epochCommand,
+		fenceCommand,
 	}
 }
