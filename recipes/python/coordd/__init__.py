@@ -3,7 +3,8 @@
 from ._asyncio import AsyncClient, AsyncHold, AsyncLock
 from ._client import Client, Hold, Lock
 from ._errors import BusyError, ClosedError, DeadlockError, Error, LostError, RefusedError, TokenError, UnavailableError
-from ._fence import Guard, Token
+from ._fence import Token
+from ._guard import Guard
 
 __all__ = [
     "AsyncClient",
