@@ -4,6 +4,7 @@ package examples
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"go/doc"
 	"go/format"
@@ -19,12 +20,13 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-// pasted is an example of package recipes, as a reader copies it from the documentation.
+// pasted is an example of package recipes or of the fencing middleware, as a reader copies it from the documentation.
 type pasted struct{ name, program, output string }
 
 func pastedExamples(t *testing.T) (all []pasted) {
 	files := token.NewFileSet()
-	for _, path := range must.Get(filepath.Glob("../example_*test.go")) {
+	paths := append(must.Get(filepath.Glob("../example_*test.go")), "../fence/fencegrpc/example_test.go", "../fence/fencehttp/example_test.go")
+	for _, path := range paths {
 		for _, example := range doc.Examples(must.Get(parser.ParseFile(files, path, nil, parser.ParseComments))) {
 			if example.Play == nil {
 				t.Fatalf("Example%s is no whole program", example.Name)
@@ -34,7 +36,9 @@ func pastedExamples(t *testing.T) (all []pasted) {
 
 			_, comment, _ := strings.Cut(program.String(), "\t// It prints:\n")
 			comment, _, _ = strings.Cut(comment, "\n}\n")
-			all = append(all, pasted{"example" + example.Name, program.String(), strings.ReplaceAll(comment, "\t// ", "") + "\n"})
+			output := cmp.Or(example.Output, strings.ReplaceAll(comment, "\t// ", "")+"\n")
+			name := filepath.Base(must.Get(filepath.Abs(filepath.Dir(path)))) + "Example" + example.Name
+			all = append(all, pasted{name, program.String(), output})
 		}
 	}
 	return all

@@ -9,12 +9,13 @@ import (
 // ErrTryAgain is the error for a token that may be valid, but could not be admitted now.
 var ErrTryAgain = errors.New("fence: try again")
 
-// Confirm returns nil if the store says that the token is of a present holder. recipes.Confirm makes one.
+// Confirm returns nil if a token may raise the mark of a guard. recipes.Confirm makes one that asks the store whether the
+// token is of a current holder. Another kind raises a stored mark: see [NewConfirmedGuard].
 type Confirm func(context.Context, Token) error
 
-// Guard keeps the marks of one resource in memory. It is for a resource that lives as long as this process. A resource
-// that is stored elsewhere must store its mark too. A Guard is safe for concurrent use. It grows only by
-// a token for each Request in progress.
+// Guard keeps the marks of one resource in memory. By itself, it protects only data that lives in this process. A resource
+// that is stored elsewhere must store its mark too: see [NewConfirmedGuard]. A Guard is safe for concurrent use. It grows
+// only by a token for each Request in progress.
 type Guard struct {
 	scope   Scope
 	slots   map[string]*guarded // never changes after NewGuard
@@ -34,6 +35,9 @@ func (s *guarded) raises(t Token) bool { return s.mark.with(t) != s.mark }
 
 // NewGuard makes a guard of a resource, named as in Fields.Resource, and of its slots. Without slots, it admits tokens
 // whose slot is "".
+//
+// Use it only for data that lives in one process. In front of a database, a new holder's read would raise the mark of one
+// replica only, and the former holder could still write through another one. Use [NewConfirmedGuard] there.
 func NewGuard(resource string, slots ...string) *Guard {
 	g := &Guard{scope: NewScope(resource, slots...), slots: map[string]*guarded{}}
 	for _, slot := range g.scope.Slots() {
@@ -44,6 +48,11 @@ func NewGuard(resource string, slots ...string) *Guard {
 
 // NewConfirmedGuard makes a guard that calls confirm before it raises a mark, and refuses the token with confirm's
 // error. So a made-up token locks nobody out. Each new holder costs one call, during which the guard serves the others.
+//
+// A service that keeps its data in a database or a file must raise the stored mark in confirm, with the Advance method
+// of fencesql or fencefile, and make every write inside their Do. Any number of replicas can then serve the data. The
+// middleware sends confirm's error to the caller, so confirm should log a database error and return ErrTryAgain instead.
+// Package fencehttp has an example.
 func NewConfirmedGuard(confirm Confirm, resource string, slots ...string) *Guard {
 	g := NewGuard(resource, slots...)
 	g.confirm = &confirm

@@ -16,7 +16,7 @@
 //   - The same acquisition passes any number of times. To apply an operation once, remember it by (token, number).
 //   - Two acquisitions with one revision cannot be ordered: the one that comes second is refused.
 //   - A higher epoch of the same cluster resets the marks, because the cluster's revisions went back; a lower epoch is
-//     stale. Tokens of another cluster are refused until an administrator deletes the mark.
+//     stale. Tokens of another cluster are refused until an administrator updates or deletes the mark.
 //   - Each slot of a semaphore has its own mark, because its holders are all legitimate.
 //
 // Tokens are the sequencers of Burrows, "The Chubby lock service for loosely-coupled distributed systems" (OSDI 2006,

@@ -6,6 +6,10 @@
 // between the check and its write, and a stream is checked only when it begins. Make the check that protects it
 // together with the write: in the transaction (fencesql), under the file's lock (fencefile) or, for a resource within
 // this process, in fence.Guard.Do.
+//
+// If the data lives outside the process, a read must raise the stored mark too, or the former holder can still write
+// through another replica. Use fence.NewConfirmedGuard with a function that calls the Advance of fencesql or fencefile.
+// fence.NewGuard is only for data that lives in one process. recipes/examples/account is a complete service.
 package fencegrpc
 
 import (

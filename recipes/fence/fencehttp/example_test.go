@@ -16,7 +16,7 @@ import (
 // A service keeps a report in memory. A holder of its lock was paused, and the service refuses its late write.
 func Example() {
 	const lock = "/coordd/locks/report"
-	guard := fence.NewGuard(lock)
+	guard := fence.NewGuard(lock) // only for data in this process; for a database, see the example with replicas
 	var report string
 	service := httptest.NewServer(fencehttp.Handler(guard, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(io.LimitReader(r.Body, 1<<20))
