@@ -41,7 +41,7 @@ clients: recipes/node/node_modules e2e/browser/node_modules ## the clients in ot
 libraries: recipes/node/node_modules ## the Python wheel and the npm package in bin/libraries/ (needs flit and npm)
 	deploy/libraries.sh $(or $(VERSION),v0.0.0) bin/libraries
 
-recipes/node/node_modules e2e/browser/node_modules: %/node_modules: %/package-lock.json
+recipes/node/node_modules e2e/browser/node_modules e2e/databases/node_modules: %/node_modules: %/package-lock.json
 	cd $* && npm ci --include=dev --ignore-scripts --prefer-offline --loglevel=error
 	touch $@
 
@@ -53,17 +53,18 @@ modules:
 	@echo $(MODULES:%=./%)
 
 # The commits whose users were promised that upgrades work: the last one, and the earlier ones by their folder in bin/released.
-RELEASED        ?= bd9b51b6
-RELEASED_first  := ba73dfb
-RELEASED_second := 0dd63a7
-RELEASED_third  := 750879d
-RELEASED_fourth := 8266758
-RELEASED_fifth  := 2aab5fdc
-RELEASED_sixth  := 8468b90f
+RELEASED         ?= 57e73b2e
+RELEASED_first   := ba73dfb
+RELEASED_second  := 0dd63a7
+RELEASED_third   := 750879d
+RELEASED_fourth  := 8266758
+RELEASED_fifth   := 2aab5fdc
+RELEASED_sixth   := 8468b90f
+RELEASED_seventh := bd9b51b6
 
 released: bin/released/$(RELEASED) ## the programs and the Go API of the last release, with which tests compare (needs the git history)
 
-earlier-releases: $(patsubst %,bin/released/%/coordd,first second third fourth fifth sixth) ## the programs of all releases (needs the git history)
+earlier-releases: $(patsubst %,bin/released/%/coordd,first second third fourth fifth sixth seventh) ## the programs of all releases (needs the git history)
 
 bin/released/%/coordd: bin/released/$(RELEASED)
 	mkdir -p $(@D)/source
@@ -236,8 +237,9 @@ docs: | $(SITE_TOOLS)/node_modules/iframe-worker ## the manual as a site with a 
 vuln: ## known vulnerabilities in the code that coordd calls, by govulncheck (needs the network)
 	$(GO) tool -modfile=.ci/govulncheck/go.mod govulncheck ./...
 
-gen: ## Go code from proto/
+gen: ## Go code from proto/, and from the .proto file of an example
 	cd proto && $(BUF) generate
+	cd recipes/examples/account && $(BUF) generate
 
 # One package at a time: several of them write to the same page.
 reference: ## the generated parts of docs/reference/, from the code; make test fails while one is out of date
@@ -371,4 +373,4 @@ release: ## archives, packages, images and libraries of the last commit in bin/r
 	@deploy/release.sh '$(VERSION)' bin/release
 
 clean: ## removes what build and peers made
-	rm -rf bin e2e/peers/bin e2e/browser/node_modules e2e/clients/node/node_modules recipes/node/node_modules
+	rm -rf bin e2e/peers/bin e2e/browser/node_modules e2e/clients/node/node_modules e2e/databases/node_modules recipes/node/node_modules

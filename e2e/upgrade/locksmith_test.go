@@ -37,6 +37,7 @@ func TestMixedGroupWithEarlierReleases(t *testing.T) {
 	t.Run("fourth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.FourthReleased)) })
 	t.Run("fifth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.FifthReleased)) })
 	t.Run("sixth", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.SixthReleased)) })
+	t.Run("seventh", func(t *testing.T) { testMixedGroup(t, filepath.Dir(harness.SeventhReleased)) })
 }
 
 func testMixedGroup(t *testing.T, release string) {

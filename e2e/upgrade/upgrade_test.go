@@ -28,7 +28,7 @@ func TestRollingUpgrade(t *testing.T) {
 func TestRollingUpgradeFromEarlierReleases(t *testing.T) {
 	testRollingUpgrade(t, map[string]string{
 		"first": harness.FirstReleased, "second": harness.SecondReleased, "third": harness.ThirdReleased, "fourth": harness.FourthReleased,
-		"fifth": harness.FifthReleased, "sixth": harness.SixthReleased,
+		"fifth": harness.FifthReleased, "sixth": harness.SixthReleased, "seventh": harness.SeventhReleased,
 	})
 }
 
@@ -127,6 +127,7 @@ func TestFleetUpgradeFromEarlierReleases(t *testing.T) {
 	t.Run("fourth", func(t *testing.T) { testFleetUpgrade(t, harness.FourthReleased) })
 	t.Run("fifth", func(t *testing.T) { testFleetUpgrade(t, harness.FifthReleased) })
 	t.Run("sixth", func(t *testing.T) { testFleetUpgrade(t, harness.SixthReleased) })
+	t.Run("seventh", func(t *testing.T) { testFleetUpgrade(t, harness.SeventhReleased) })
 }
 
 func testFleetUpgrade(t *testing.T, release string) {
