@@ -17,7 +17,7 @@ declare -A directories=(
   [faults]='e2e/degraded e2e/disks e2e/faults e2e/prove'
   [conformance]='e2e/clients e2e/conformance e2e/keysv2'
   [kubernetes]='e2e/kubernetes e2e/migration recipes/examples/adapters'
-  [databases]='e2e/databases'
+  [databases]='e2e/databases recipes/examples/account'
   [browser]='e2e/browser'
 )
 
@@ -48,7 +48,8 @@ declare -A needs=(
   [conformance]="$programs make:clients etcd-server"
   [kubernetes]="$programs $booting $host_tools $libraries make:released conda:kubernetes conda:kubernetes-node openssl
     busybox-static containerd containernetworking-plugins iptables podman runc"
-  [databases]='conda:mysql mariadb-server-core postgresql redis-server sqlite3'
+  [databases]='make:build make:recipes/node/node_modules make:e2e/databases/node_modules conda:mysql curl mariadb-client-core
+    mariadb-server-core pgbouncer postgresql python3-psycopg python3-pymysql redis-server sqlite3'
   [browser]='make:build make:e2e/browser/node_modules chromium strace'
   [earlier-releases]="$programs $libraries make:earlier-releases"
   [race-rest]="make:peers $host_tools gcc libc6-dev mount strace"

@@ -21,7 +21,9 @@ func goBlocks(t *testing.T, page string) (fragments []string) {
 	}
 	for _, block := range strings.Split(string(text), "```go\n")[1:] {
 		code, _, _ := strings.Cut(block, "```")
-		fragments = append(fragments, code)
+		if !strings.Contains(code, "pgx.") { // e2e/databases has that driver, and runs the fragment
+			fragments = append(fragments, code)
+		}
 	}
 	return fragments
 }
@@ -84,7 +86,7 @@ func _(
 var incomplete = regexp.MustCompile(`declared and not used|imported and not used|^#|too many errors|^\s*$`)
 
 var pagesWithFragments = []string{
-	"guides/batches.md", "guides/clients.md", "guides/fencing.md", "reference/recipes.md", "reference/tokens.md", "../README.md",
+	"guides/batches.md", "guides/clients.md", "guides/fence-a-service.md", "guides/fencing.md", "reference/recipes.md", "reference/tokens.md", "../README.md",
 }
 
 func TestFragmentsOfTheManualCompile(t *testing.T) {

@@ -3,28 +3,14 @@ package databases
 import (
 	"fmt"
 	"math"
-	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/e2e/internal/doccode"
 	"github.com/coordd/coordd/recipes/fence"
 )
-
-// fromManual returns the first block of code in a language from docs/guides/fencing.md.
-func fromManual(t *testing.T, language string) string {
-	t.Helper()
-	page, err := os.ReadFile("../../docs/guides/fencing.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, found := strings.Cut(string(page), "```"+language+"\n")
-	if !found {
-		t.Fatalf("the manual has no block of %s", language)
-	}
-	code, _, _ := strings.Cut(rest, "```")
-	return code
-}
 
 // checkSortKeys lets holders write in the order of their grants. Each may write twice, and none after a later one.
 func checkSortKeys(t *testing.T, write func(sortKey, text string) bool, read func() string) {
@@ -55,7 +41,7 @@ func checkSortKeys(t *testing.T, write func(sortKey, text string) bool, read fun
 // checkSQLOfTheManual runs the manual's statements on a table whose column has a collation, or the default one for "".
 func checkSQLOfTheManual(t *testing.T, db database, collation string) {
 	t.Helper()
-	alter, update, _ := strings.Cut(fromManual(t, "sql"), ";")
+	alter, update, _ := strings.Cut(doccode.Find(t, "fencing", "ALTER TABLE report"), ";")
 	if collation != "" {
 		alter = strings.Replace(alter, " NOT NULL", " COLLATE "+collation+" NOT NULL", 1)
 	}
@@ -110,8 +96,18 @@ func TestRedisScriptOfTheManual(t *testing.T) {
 		}
 		return strings.TrimSpace(string(out))
 	}
-	call("DEL", "report")
-	script := fromManual(t, "lua")
+	call("DEL", "report", "draft")
+	script := doccode.Find(t, "fencing", "if (redis.call")
 	checkSortKeys(t, func(sortKey, text string) bool { return call("EVAL", script, "1", "report", sortKey, text) == "1" },
 		func() string { return call("HGET", "report", "text") })
+
+	// Without a text, the script only raises the mark.
+	former, next := exclusive(1).SortKey(), exclusive(2).SortKey()
+	got := []string{
+		call("EVAL", script, "1", "draft", former, "first"), call("EVAL", script, "1", "draft", next),
+		call("EVAL", script, "1", "draft", former, "late"), call("EVAL", script, "1", "draft", former), call("HGET", "draft", "text"),
+	}
+	if want := []string{"1", "1", "0", "0", "first"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -47,7 +48,8 @@ var postgres = &server{
 var mariaDB = &server{
 	programs: "/usr/sbin/mariadbd", install: "apt-get install mariadb-server-core",
 	commands: func(program, dir string) (prepare, serve []string) {
-		return []string{"mkdir", "data"}, append(mysqlCommand(program, dir), "--skip-grant-tables")
+		return []string{"mariadb-install-db", "--no-defaults", "--datadir=" + dir + "/data", "--auth-root-authentication-method=normal", "--skip-test-db"},
+			mysqlCommand(program, dir)
 	},
 	ping: pingMySQL,
 }
@@ -87,14 +89,22 @@ func ping(driver, dsn string) error {
 }
 
 func TestMain(m *testing.M) {
-	code := m.Run()
+	if os.Getenv(goHolderVariable) != "" {
+		holdInGo()
+		return
+	}
+
+	harness.Main(m)
+	failed := false
 	for _, s := range []*server{postgres, mariaDB, mySQL, redis} {
 		if err := s.stop(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
-			code = 1
+			failed = true
 		}
 	}
-	os.Exit(code)
+	if failed {
+		os.Exit(1)
+	}
 }
 
 // need returns the directory of the running server.

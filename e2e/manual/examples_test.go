@@ -28,10 +28,16 @@ var elsewhere = map[string]string{
 	"ansible":         "e2e/machines TestAnsibleSetup",
 	"clients js":      "e2e/languages TestLibraries",
 	"clients python":  "e2e/languages TestLibraries",
-	"fencing lua":     "e2e/databases TestRedisScriptOfTheManual",
-	"fencing sql":     "e2e/databases TestSQLOfTheManual",
 	"install Compile": "e2e/operations TestInstall",
 	"migration yaml":  "e2e/migration TestKured",
+
+	"fence-a-service":                  "e2e/databases TestServiceGuide",
+	"fencing An SQL transaction":       "e2e/databases TestSnippetsOfTheGuide",
+	"fencing A row in an SQL database": "e2e/databases TestSQLOfTheManual",
+	"fencing A key in Redis":           "e2e/databases TestRedisScriptOfTheManual",
+	"fencing After a restore":          "e2e/databases TestRestoreKeepsFormerHoldersOut",
+
+	"fencing Limit how long a frozen holder blocks the next one": "e2e/databases TestTimeoutsOfTheGuide",
 
 	"jobs With cron":                                       "e2e/machines TestSecondDayOfACronJob",
 	"jobs With a systemd timer":                            "e2e/machines TestSecondDayOfTheGuidesTimers",

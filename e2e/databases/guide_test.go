@@ -1,0 +1,220 @@
+package databases
+
+import (
+	"database/sql"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/doccode"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/fence/fencefile"
+)
+
+// pgxProgram surrounds the guide's snippet for pgx.
+const pgxProgram = `package main
+
+import (
+	"context"
+	"log"
+
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/fence"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+func main() {
+	ctx := context.Background()
+	client, errStore := recipes.Connect(ctx, "")
+	pool, errDatabase := pgxpool.New(ctx, "")
+	if errStore != nil || errDatabase != nil {
+		log.Fatal(errStore, errDatabase)
+	}
+	err := recipes.WithLock(ctx, client, "billing", func(ctx context.Context, token fence.Token) error {
+		%s
+		return err
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+`
+
+// TestSnippetsOfTheGuide runs each snippet as the rightful holder, and then against the mark of a later holder.
+func TestSnippetsOfTheGuide(t *testing.T) {
+	db, dir := withRoutine(t, openPostgres(t)), installLibraries(t)
+	db.exec(t, "CREATE TABLE invoices (customer text)")
+	credentials := "COORDD_CREDENTIALS=" + harness.StartProtected(t, 1).NewCredentials(t, "billing", "--lock-prefix", "billing")
+	snippet := func(beginning string) string {
+		return strings.ReplaceAll(doccode.Find(t, "fencing", beginning), "shop", db.name)
+	}
+
+	for file, code := range map[string]string{
+		"bill.sql": snippet("BEGIN;"),
+		"bill.py":  "import coordd, psycopg\nclient = coordd.Client()\n" + snippet("with psycopg"),
+		"bill.mjs": `import { Client } from "coordd"; import pg from "pg";
+			const client = new Client(), pool = new pg.Pool({ allowExitOnIdle: true });` + snippet("await client.lock"),
+		"bill.go": fmt.Sprintf(pgxProgram, snippet("err := pgx.BeginFunc")),
+	} {
+		harness.WriteFile(t, filepath.Join(dir, file), []byte(code))
+	}
+	harness.RunInRoot(t, "go", "-C", "e2e/databases", "build", "-ldflags=-s -w", "-o", dir+"/bill", dir+"/bill.go")
+
+	commands := []string{strings.TrimSpace(snippet("coordctl run --lock billing")), python + " bill.py", "node bill.mjs", "./bill"}
+	for _, command := range commands {
+		db.shell(t, dir, command, credentials)
+	}
+
+	db.exec(t, "UPDATE fence_marks SET all_revision = 1000000, write_revision = 1000000")
+	for _, command := range commands {
+		if out := db.shell(t, dir, "! "+command, credentials); !strings.Contains(out, "stale token") {
+			t.Errorf("%s prints %s, want a stale token", command, out)
+		}
+	}
+	if invoices := db.number(t, "SELECT COUNT(*) FROM invoices"); invoices != int64(len(commands)) {
+		t.Errorf("there are %d invoices, want %d", invoices, len(commands))
+	}
+}
+
+// TestTimeoutsOfTheGuide leaves a transaction open, and others waiting behind it, as a frozen holder does. The waiting ones
+// must fail instead of getting the mark in turn, and a successor that retries must get through.
+func TestTimeoutsOfTheGuide(t *testing.T) {
+	onEachMySQL(t, func(t *testing.T, db database) {
+		t.Parallel()
+		checkTimeouts(t, db, doccode.Find(t, "fencing", "SET SESSION"))
+	})
+	t.Run("pgbouncer", func(t *testing.T) {
+		t.Parallel()
+		db := withRoutine(t, openPostgres(t))
+		_, role := db.asNewUser(t, "SELECT, INSERT, UPDATE ON fence_marks")
+		db.exec(t, strings.ReplaceAll(doccode.Find(t, "fencing", "ALTER ROLE"), "billing", role))
+		checkTimeouts(t, behindPgBouncer(t, db, role), "SELECT 1")
+	})
+}
+
+// checkTimeouts runs setup at the start of each transaction.
+func checkTimeouts(t *testing.T, db database, setup string) {
+	begin := func(token fence.Token) (*sql.Tx, error) {
+		tx := must.Get(db.BeginTx(t.Context(), nil))
+		if _, err := tx.ExecContext(t.Context(), setup); err != nil {
+			return tx, err
+		}
+		return tx, second(tx.ExecContext(t.Context(), db.fenceStatement(), lock, token.String()))
+	}
+	isLockTimeout := func(err error) bool {
+		return sqlState(err) == "55P03" || strings.HasPrefix(fmt.Sprint(err), "Error 1205 ")
+	}
+
+	db.wantRoutine(t, admitted, lock, exclusive(5).String())
+	frozen, err := begin(exclusive(5))
+	testenv.Must(t, err)
+
+	// The frozen transaction starts its idle time only when the others have failed, so a slow machine changes nothing.
+	const waiters = 5
+	results := make(chan error, waiters)
+	for range waiters {
+		go func() { _, err := begin(exclusive(5)); results <- err }()
+	}
+	harness.Await(t, "the waiting transactions do not fail", func() bool {
+		testenv.Must(t, second(frozen.ExecContext(t.Context(), "SELECT 1")))
+		return len(results) == waiters
+	})
+	for range waiters {
+		if err := <-results; !isLockTimeout(err) {
+			t.Errorf("a waiting transaction gets %v, want a lock timeout", err)
+		}
+	}
+
+	harness.Await(t, "the successor stays blocked", func() bool {
+		tx, err := begin(exclusive(6))
+		if err != nil && !isLockTimeout(err) {
+			t.Fatal(err)
+		}
+		return errors.Join(err, tx.Commit()) == nil
+	})
+	if err := frozen.Commit(); err == nil {
+		t.Error("the frozen transaction commits")
+	}
+}
+
+// behindPgBouncer returns a pool whose transactions go through PgBouncer, which pools them by transaction.
+func behindPgBouncer(t *testing.T, db database, role string) database {
+	t.Helper()
+	address, config := harness.FreeAddress(t), filepath.Join(t.TempDir(), "pgbouncer.ini")
+	host, port, _ := strings.Cut(address, ":")
+	harness.WriteFile(t, config, fmt.Appendf(nil, `[databases]
+shop = host=%s dbname=%s user=%s
+[pgbouncer]
+listen_addr = %s
+listen_port = %s
+unix_socket_dir =
+auth_type = any
+pool_mode = transaction
+tcp_user_timeout = 5000
+`, postgres.need(t), db.name, role, host, port))
+
+	args := []string{"--quiet", config}
+	if os.Geteuid() == 0 {
+		args = append(args, "--user", "nobody")
+	}
+	harness.Background(t, harness.Command(t, testenv.NeedProgram(t, "/usr/sbin/pgbouncer"), args...))
+	harness.Await(t, "PgBouncer does not listen", func() bool {
+		conn, err := net.Dial("tcp", address)
+		return err == nil && conn.Close() == nil
+	})
+	return db.reopen(t, "postgres://"+role+"@"+address+"/shop?sslmode=disable&default_query_exec_mode=exec")
+}
+
+// TestRestoreKeepsFormerHoldersOut follows the guide's steps after a real restore.
+func TestRestoreKeepsFormerHoldersOut(t *testing.T) {
+	const probeLock = "/coordd/locks/probe"
+	old := harness.StartCluster(t, 1)
+	dir, endpoint := t.TempDir(), old.Members[0].ClientURL
+	shell := func(t *testing.T, script string) string {
+		return strings.TrimSpace(database{}.shell(t, dir, script, append(os.Environ(), "COORDCTL_ENDPOINTS="+endpoint)...))
+	}
+	takeLock := func() fence.Token {
+		return must.Get(fence.Parse(shell(t, "coordctl run --lock probe -- printenv COORDD_TOKEN")))
+	}
+
+	backup := harness.SaveSnapshot(t, harness.Coordctl, old.Members[0])
+	first, last := takeLock(), takeLock()
+	old.Kill()
+	endpoint = harness.StartRestored(t, cluster.Spec{Size: 1}, backup).Members[0].ClientURL
+	next := takeLock()
+
+	id, epoch, _ := strings.Cut(shell(t, doccode.Find(t, "fencing", "coordctl run --lock probe")), ":")
+	fill := strings.NewReplacer("OLD_ID", fmt.Sprintf("%016x", last.Fields().Cluster), "NEW_ID", id, "NEW_EPOCH", epoch).Replace
+	check := func(t *testing.T, advance func(fence.Token) error, moveMark func()) {
+		testenv.Must(t, advance(last))
+		if err := advance(next); sqlState(err) != incomparable {
+			t.Fatalf("before the update, the new holder gets %v", err)
+		}
+
+		moveMark()
+		if errFirst, errLast := advance(first), advance(last); sqlState(errFirst) != incomparable || sqlState(errLast) != incomparable {
+			t.Errorf("the former holders get %v and %v", errFirst, errLast)
+		}
+		testenv.Must(t, advance(next))
+	}
+
+	onEachServer(t, func(t *testing.T, db database) {
+		advance := func(token fence.Token) error { return db.fenced(t.Context(), probeLock, token.String(), nothing) }
+		check(t, advance, func() { db.exec(t, fill(doccode.Find(t, "fencing", "UPDATE fence_marks"))) })
+		testenv.Must(t, db.guard(probeLock).Advance(t.Context(), next))
+	})
+	t.Run("file", func(t *testing.T) {
+		file := fencefile.File{Path: filepath.Join(dir, "report.txt"), Resource: probeLock}
+		advance := func(token fence.Token) error { return file.Advance(t.Context(), token) }
+		check(t, advance, func() { shell(t, fill(doccode.Find(t, "fencing", "flock "))) })
+	})
+}

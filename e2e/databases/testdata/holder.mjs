@@ -1,0 +1,70 @@
+// A holder of the lock "account". holder_test.go describes its commands.
+
+import { createInterface } from "node:readline";
+import { Client } from "coordd";
+import mysql from "mysql2/promise";
+import pg from "pg";
+
+const isMySQL = "MYSQL_SOCKET" in process.env;
+const statements = isMySQL
+  ? {
+      fence: "CALL coordd_fence('/coordd/locks/account', ?)",
+      write: "INSERT INTO balances (amount, token) VALUES (?, ?)",
+      idleTimeout: "SET wait_timeout = 1",
+    }
+  : {
+      fence: "SELECT coordd_fence('/coordd/locks/account', $1)",
+      write: "INSERT INTO balances (amount, token) VALUES ($1, $2)",
+      idleTimeout: "SET idle_in_transaction_session_timeout = '1s'",
+    };
+const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+
+async function connect() {
+  if (isMySQL) {
+    const { MYSQL_SOCKET: socketPath, MYSQL_DATABASE: database } = process.env;
+    return mysql.createConnection({ socketPath, database, user: "root" });
+  }
+  const db = new pg.Client();
+  await db.connect();
+  return db;
+}
+
+async function inDatabase(token, verb, amount) {
+  const db = await connect();
+  db.on("error", () => {}); // the next query fails too
+  try {
+    let answer = "200";
+    await db.query("BEGIN");
+    await db.query(statements.fence, [token]);
+    if (verb === "read") {
+      const result = await db.query("SELECT COALESCE(MAX(amount), 0) AS amount FROM balances");
+      answer = `200 ${(isMySQL ? result[0] : result.rows)[0].amount}`;
+    } else {
+      await db.query(statements.write, [amount, token]);
+    }
+    if (verb === "pause") {
+      await db.query(statements.idleTimeout);
+      console.log("paused");
+      await lines.next();
+    }
+    await db.query("COMMIT");
+    return answer;
+  } catch (error) {
+    return (error.sqlState ?? error.code) === "CF001" ? "412" : `500 ${error}`;
+  } finally {
+    db.end().catch(() => {}); // the database may have closed it
+  }
+}
+
+async function throughReplica(token, url, verb, amount) {
+  const headers = { Authorization: "Bearer example", "Fencing-Token": token };
+  const response = await fetch(url, verb === "read" ? { headers } : { headers, method: "PUT", body: amount });
+  return response.ok ? `200 ${await response.text()}`.trim() : String(response.status);
+}
+
+const { token } = await new Client({ ttlSeconds: 60 }).acquire("account");
+console.log("holding");
+for (let line = await lines.next(); !line.done; line = await lines.next()) {
+  const [verb, target, amount] = line.value.split(" ");
+  console.log(await (target === "database" ? inDatabase(token, verb, amount) : throughReplica(token, target, verb, amount)));
+}

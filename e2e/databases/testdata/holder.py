@@ -1,0 +1,64 @@
+"""A holder of the lock "account". holder_test.go describes its commands."""
+
+import os
+import sys
+import urllib.error
+import urllib.request
+
+import coordd
+import psycopg
+import pymysql
+
+MYSQL = "MYSQL_SOCKET" in os.environ
+READ = "SELECT COALESCE(MAX(amount), 0) FROM balances"
+WRITE = "INSERT INTO balances (amount, token) VALUES (%s, %s)"
+IDLE_TIMEOUT = "SET wait_timeout = 1" if MYSQL else "SET idle_in_transaction_session_timeout = '1s'"
+
+
+def connect():
+    if MYSQL:
+        return pymysql.connect(
+            unix_socket=os.environ["MYSQL_SOCKET"], user="root", database=os.environ["MYSQL_DATABASE"], autocommit=True
+        )
+    return psycopg.connect(autocommit=True)
+
+
+def in_database(token, verb, amount):
+    try:
+        with connect() as db, db.cursor() as cursor:
+            cursor.execute("BEGIN")
+            cursor.execute(("CALL" if MYSQL else "SELECT") + " coordd_fence('/coordd/locks/account', %s)", [token])
+            if verb == "read":
+                cursor.execute(READ)
+                answer = f"200 {cursor.fetchone()[0]}"
+            else:
+                cursor.execute(WRITE, [int(amount), token])
+                answer = "200"
+            if verb == "pause":
+                cursor.execute(IDLE_TIMEOUT)
+                print("paused", flush=True)
+                sys.stdin.readline()
+            cursor.execute("COMMIT")
+            return answer
+    except (psycopg.Error, pymysql.Error) as error:
+        return "412" if "stale token" in str(error) else f"500 {error!r}"
+
+
+def through_replica(token, url, verb, amount):
+    headers = {"Authorization": "Bearer example", "Fencing-Token": token}
+    method, body = ("GET", None) if verb == "read" else ("PUT", amount.encode())
+    try:
+        with urllib.request.urlopen(urllib.request.Request(url, body, headers, method=method)) as response:
+            return f"200 {response.read().decode()}".strip()
+    except urllib.error.HTTPError as error:
+        return str(error.code)
+
+
+with coordd.Client(ttl=60).lock("account") as hold:
+    print("holding", flush=True)
+    while line := sys.stdin.readline():
+        verb, target, amount = line.split()
+        if target == "database":
+            print(in_database(hold.token, verb, amount), flush=True)
+        else:
+            print(through_replica(hold.token, target, verb, amount), flush=True)
