@@ -8,7 +8,7 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from types import TracebackType
-from typing import ParamSpec, TypeVar
+from typing import ParamSpec, TypeVar, cast
 
 from ._asyncio import _first
 from ._callbacks import check_arguments, check_callback, check_result
@@ -149,6 +149,8 @@ class Admission:
         self._async = guard._admit_async(text)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        if inspect.iscoroutinefunction(function):
+            return cast(Callable[P, T], self._async(function))
         return self._blocking(function)
 
     def __enter__(self) -> Token:

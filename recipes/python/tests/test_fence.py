@@ -130,6 +130,19 @@ class AsyncGuardTest(unittest.IsolatedAsyncioTestCase):
         await asyncio.gather(in_task(), in_task(), in_other_loop, *(asyncio.to_thread(in_thread) for _ in range(2)))
         self.assertEqual(count, 250)
 
+    async def test_admit_decorates_a_coroutine_function(self) -> None:
+        count = 0
+
+        @Guard("/r").admit(token_of(1))
+        async def increment() -> None:
+            nonlocal count
+            seen = count
+            await asyncio.sleep(0)
+            count = seen + 1
+
+        await asyncio.gather(increment(), increment())
+        self.assertEqual(count, 2)
+
     async def test_overlapping_plain_blocks_raise(self) -> None:
         guard = Guard("/r")
 
