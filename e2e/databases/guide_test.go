@@ -49,6 +49,25 @@ func main() {
 }
 `
 
+// nodeProgram surrounds the guide's snippet for Node.
+const nodeProgram = `import { Client } from "coordd";
+import pg from "pg";
+
+const client = new Client(), pool = new pg.Pool({ allowExitOnIdle: true });
+try {
+	%s
+} catch (error) {
+	console.log("caught:", error.message);
+	process.exitCode = 1;
+}
+`
+
+// nodeIdlesOut waits until the database has ended the transaction, as it does when a holder is frozen.
+const nodeIdlesOut = `await Promise.all([
+	new Promise((ended) => db.once("end", ended)),
+	db.query("SET idle_in_transaction_session_timeout = 1"),
+]);`
+
 // TestSnippetsOfTheGuide runs each snippet as the rightful holder, and then against the mark of a later holder.
 func TestSnippetsOfTheGuide(t *testing.T) {
 	db, dir := withRoutine(t, openPostgres(t)), installLibraries(t)
@@ -61,9 +80,9 @@ func TestSnippetsOfTheGuide(t *testing.T) {
 	for file, code := range map[string]string{
 		"bill.sql": snippet("BEGIN;"),
 		"bill.py":  "import coordd, psycopg\nclient = coordd.Client()\n" + snippet("with psycopg"),
-		"bill.mjs": `import { Client } from "coordd"; import pg from "pg";
-			const client = new Client(), pool = new pg.Pool({ allowExitOnIdle: true });` + snippet("await client.lock"),
-		"bill.go": fmt.Sprintf(pgxProgram, snippet("err := pgx.BeginFunc")),
+		"bill.mjs": fmt.Sprintf(nodeProgram, snippet("pool.on")),
+		"idle.mjs": fmt.Sprintf(nodeProgram, strings.Replace(snippet("pool.on"), `await db.query("COMMIT")`, nodeIdlesOut+`await db.query("COMMIT")`, 1)),
+		"bill.go":  fmt.Sprintf(pgxProgram, snippet("err := pgx.BeginFunc")),
 	} {
 		harness.WriteFile(t, filepath.Join(dir, file), []byte(code))
 	}
@@ -72,6 +91,10 @@ func TestSnippetsOfTheGuide(t *testing.T) {
 	commands := []string{strings.TrimSpace(snippet("coordctl run --lock billing")), python + " bill.py", "node bill.mjs", "./bill"}
 	for _, command := range commands {
 		db.shell(t, dir, command, credentials)
+	}
+
+	if out := db.shell(t, dir, "! node idle.mjs", credentials); !strings.Contains(out, "caught:") {
+		t.Errorf("a program in Node cannot catch the end of its transaction:\n%s", out)
 	}
 
 	db.exec(t, "UPDATE fence_marks SET all_revision = 1000000, write_revision = 1000000")
@@ -144,6 +167,26 @@ func checkTimeouts(t *testing.T, db database, setup string) {
 	if err := frozen.Commit(); err == nil {
 		t.Error("the frozen transaction commits")
 	}
+}
+
+// No timeout of PostgreSQL 15 ends a transaction whose client has stopped in a COPY. The guide's statement ends it, and
+// leaves transactions alone that are not fenced.
+func TestStatementThatEndsAFrozenCopy(t *testing.T) {
+	admin := prepared(t, withRoutine(t, openPostgres(t)))
+	db, _ := admin.asNewUser(t, "SELECT, INSERT, UPDATE ON fence_marks, writes")
+	unfenced := must.Get(db.BeginTx(t.Context(), nil))
+
+	psql := harness.Command(t, testenv.NeedProgram(t, "psql"), "-X", db.dsn, "-c",
+		fmt.Sprintf("BEGIN; SELECT coordd_fence('%s', '%s'); COPY writes FROM STDIN", lock, exclusive(5)))
+	defer must.Get(psql.StdinPipe()).Close()
+	harness.Background(t, psql)
+	harness.Await(t, "the COPY does not start", func() bool {
+		return admin.number(t, "SELECT COUNT(*) FROM pg_stat_progress_copy WHERE datname = current_database()") == 1
+	})
+
+	db.exec(t, strings.Replace(doccode.Find(t, "fencing", "SELECT pg_terminate_backend"), "5 minutes", "0 minutes", 1))
+	testenv.Must(t, db.guard(lock).Advance(harness.Context(t), exclusive(6)))
+	testenv.Must(t, unfenced.Commit())
 }
 
 // behindPgBouncer returns a pool whose transactions go through PgBouncer, which pools them by transaction.
