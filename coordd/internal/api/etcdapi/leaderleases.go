@@ -83,13 +83,13 @@ func (l LeaderLeases) renewAll(ctx context.Context, ids []int64, mayWrite bool) 
 	}
 	l.withholdShortened(ids, ttlsSeconds) // another leader's checkpoint may have been applied meanwhile
 
-	// The proof has waited until all earlier grants were applied here, so a lease that is missing now does not exist.
-	// One that is there but was not renewed has just been granted, or has expired and waits for its revocation.
+	// The proof has waited until all earlier grants and revocations were applied here. So a lease that is missing now does
+	// not exist, even if the table still had it for the renewal.
 	for i, id := range ids {
-		if ttlsSeconds[i] != 0 {
-			continue
-		}
-		if _, exists := l.Table.Lookup(lease.ID(id)); exists {
+		switch current, exists := l.Table.Lookup(lease.ID(id)); {
+		case !exists:
+			ttlsSeconds[i] = 0
+		case ttlsSeconds[i] != current.TTLSeconds: // it has just been granted, or has expired and waits for its revocation
 			ttlsSeconds[i] = undecided
 		}
 	}

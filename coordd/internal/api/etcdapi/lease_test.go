@@ -333,3 +333,32 @@ func TestDeposedLeaderGivesRenewalsBack(t *testing.T) {
 		t.Errorf("the renewal ended with %v, want %v", err, raftnode.ErrLeaderChanged)
 	}
 }
+
+// A follower can acknowledge a revocation before the leader has applied it. The leader then applies it during the renewal.
+func TestRenewalSeesConcurrentRevocation(t *testing.T) {
+	r, ctx := newHarness(t, nil), apitest.Minute(t)
+	const kept, revoked, grantedAgain = 1, 2, 3
+	grant := func(id, ttl int64) {
+		if _, err := pb.NewLeaseClient(r.Conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: ttl}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ids := []int64{kept, revoked, grantedAgain}
+	for _, id := range ids {
+		grant(id, 1000)
+	}
+
+	node := asked{r.Node, sync.OnceFunc(func() {
+		for _, id := range []int64{revoked, grantedAgain} {
+			if _, err := pb.NewLeaseClient(r.Conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: id}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		grant(grantedAgain, 500)
+	})}
+	leases := LeaderLeases{Node: node, Table: r.Store.Leases(), Now: time.Now, Await: rpc.Await}
+	got, err := leases.Renew(ctx, &coordpb.LeaseRenewRequest{Ids: ids})
+	if want := []int64{1000, 0, undecided}; err != nil || !slices.Equal(got.GetTtlsSeconds(), want) {
+		t.Errorf("the TTLs are %v, %v; want %v", got, err, want)
+	}
+}
