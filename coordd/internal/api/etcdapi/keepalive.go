@@ -18,9 +18,6 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// maxParallelRenewals bounds the leases of one stream that are renewed in parallel.
-const maxParallelRenewals = 128
-
 // LeaseKeepAlive renews leases, and answers in the order of the requests. If no earlier request waits and the renewal
 // needs no other member, the goroutine that reads the connection answers at once. Other requests go to the member's
 // Renewer without waiting for those before them: one after another, a client's thousandth lease would wait for a
@@ -32,9 +29,9 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	}
 	var waits atomic.Int64 // requests without an answer yet
 	var failed error       // of Recv; set before renewals is closed
-	renewals := make(chan *keepAlive, maxParallelRenewals)
+	renewals := newRenewalWindow()
 	go func() { // ends with the stream, which ends with this call
-		defer close(renewals)
+		defer renewals.close()
 		for {
 			r, err := stream.Recv()
 			if err != nil {
@@ -44,9 +41,7 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 				return
 			}
 			waits.Add(1)
-			select {
-			case renewals <- s.startKeepAlive(ctx, r):
-			case <-ctx.Done():
+			if !renewals.add(ctx, s.startKeepAlive(ctx, r)) {
 				return
 			}
 		}
@@ -64,14 +59,14 @@ func (s *Services) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	})
 	for {
 		select {
-		case next, ok := <-renewals:
+		case _, ok := <-renewals.ready:
 			if !ok {
 				if failed != nil {
 					return failed
 				}
 				return ctx.Err()
 			}
-			response, err := s.awaitKeepAlive(ctx, next)
+			response, err := s.awaitKeepAlive(ctx, renewals.take())
 			if err == nil {
 				err = stream.Send(response)
 			}

@@ -362,3 +362,28 @@ func TestRenewalSeesConcurrentRevocation(t *testing.T) {
 		t.Errorf("the TTLs are %v, %v; want %v", got, err, want)
 	}
 }
+
+// A member that is far from the leader needs many renewals of a stream in each call. The bound protects its memory.
+func TestStreamHasManyRenewalsInFlight(t *testing.T) {
+	r, ctx := newHarness(t, nil), apitest.Minute(t)
+	r.Follow(t, 2)
+	r.etcd.renewer.Go = func(func(AskLeader)) {} // the leader never answers
+	r.etcd.RequestTimeout = time.Hour
+	stream, err := pb.NewLeaseClient(r.Conn).LeaseKeepAlive(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for id := range int64(1500) {
+		if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: id + 1}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	const want = 1024 + 2 // one more at each end of the window
+	queue := &r.etcd.renewer.withoutLog
+	apitest.Eventually(ctx, t, func() bool {
+		queue.mu.Lock()
+		defer queue.mu.Unlock()
+		return len(queue.waiting) == want
+	})
+}
