@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -27,8 +29,10 @@ import (
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/credentials"
 	"github.com/coordd/coordd/recipes/input"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // issuer makes the credentials of one user.
@@ -154,12 +158,22 @@ func (i *issuer) inspect(r cli.Request) error {
 	return err
 }
 
+// observeMembers reads the members. etcd's client repeats no streams, so it tries again itself after a transient error.
 func observeMembers(r cli.Request) (*coordv1.ObserveMembersResponse, error) {
-	stream, err := coordv1.NewMembersClient(r.ActiveConnection()).Observe(r.Ctx, &coordv1.ObserveMembersRequest{})
-	if err != nil {
-		return nil, err
+	const pause = 100 * time.Millisecond
+	members := coordv1.NewMembersClient(r.ActiveConnection())
+	for {
+		view, err := recipes.Hedge(r.Ctx, r.Client, func(ctx context.Context) (*coordv1.ObserveMembersResponse, error) {
+			stream, err := members.Observe(ctx, &coordv1.ObserveMembersRequest{})
+			if err != nil {
+				return nil, err
+			}
+			return stream.Recv()
+		})
+		if !storeerr.IsTransient(err) || !retry.Sleep(r.Ctx, pause) {
+			return view, err
+		}
 	}
-	return stream.Recv()
 }
 
 // voterURLs returns the client URLs of each member, and how many voters the cluster wants. While it has fewer, as after a
