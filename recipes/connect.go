@@ -18,7 +18,8 @@ import (
 // If dir is "", the environment variable COORDD_CREDENTIALS names the folder. Without that variable, the client is for
 // a store without users at 127.0.0.1:2379.
 //
-// The client follows a renewed password and CA. Package [connection] has other ways to log in, and other settings.
+// The client follows a renewed password and CA, and its calls wait up to 30 s for a new password to reach the folder.
+// Package [connection] has other ways to log in, and other settings.
 func Connect(ctx context.Context, dir string) (*clientv3.Client, error) {
 	return connection.Open(ctx, nil, connection.Identity{Folder: cmp.Or(dir, os.Getenv(credentials.Variable))})
 }

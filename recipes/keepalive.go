@@ -127,6 +127,9 @@ func (s *Session) renewOnStream(ctx context.Context, request *pb.LeaseKeepAliveR
 		}
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil { // during the login before the stream
+		if storeerr.Is(err, rpctypes.ErrAuthFailed) {
+			return nil, fmt.Errorf("%w: %w", ctx.Err(), rpctypes.ErrAuthFailed)
+		}
 		return nil, ctx.Err()
 	}
 	return reply, err

@@ -116,6 +116,9 @@ func (s *Session) skipUnresponsiveMember(ctx context.Context) {
 // backoffAfter is wait after a try that has failed. Its error also says if a member has rejected the request.
 func (s *Session) backoffAfter(ctx context.Context, d time.Duration, failed error) error {
 	err := s.backoff(ctx, d)
+	if errors.Is(err, context.DeadlineExceeded) && storeerr.Is(failed, rpctypes.ErrAuthFailed) {
+		return fmt.Errorf("%w while waiting for a new password: %w", err, rpctypes.ErrAuthFailed)
+	}
 	if err != nil && isTransientRefusal(failed) {
 		return fmt.Errorf("%w (last answer: %v)", err, failed)
 	}

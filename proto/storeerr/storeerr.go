@@ -5,6 +5,12 @@
 // a status. All functions accept both, also when they are wrapped.
 package storeerr
 
+import (
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+)
+
 // Kind is a class of errors that callers can treat alike.
 type Kind string
 
@@ -64,8 +70,9 @@ func MayHaveApplied(err error) bool {
 	return true
 }
 
-// IsAccess reports whether the caller needs other credentials: the kind is [Unauthenticated] or [Denied].
+// IsAccess reports whether the caller needs other credentials: the kind is [Unauthenticated] or [Denied], or the
+// call has ended while its client waited for a new password.
 func IsAccess(err error) bool {
 	kind := KindOf(err)
-	return kind == Unauthenticated || kind == Denied
+	return kind == Unauthenticated || kind == Denied || errors.Is(err, rpctypes.ErrAuthFailed)
 }

@@ -89,3 +89,12 @@ func TestIsMatchesBothForms(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitForAPasswordIsNotPermanent(t *testing.T) {
+	for ended, want := range map[error]storeerr.Kind{context.DeadlineExceeded: storeerr.Unanswered, context.Canceled: storeerr.Canceled} {
+		err := fmt.Errorf("%w: %w", ended, rpctypes.ErrAuthFailed)
+		if kind := storeerr.KindOf(err); kind != want || !storeerr.IsAccess(err) {
+			t.Errorf("%v is of the kind %q, and IsAccess is %t; want %q and true", err, kind, storeerr.IsAccess(err), want)
+		}
+	}
+}

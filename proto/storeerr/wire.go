@@ -1,6 +1,7 @@
 package storeerr
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -32,6 +33,17 @@ func KindOf(err error) Kind {
 	if err == nil {
 		return None
 	}
+
+	// The call has ended while its client waited for a new password. The next call can still get that password.
+	if errors.Is(err, rpctypes.ErrAuthFailed) {
+		switch {
+		case errors.Is(err, context.DeadlineExceeded):
+			return Unanswered
+		case errors.Is(err, context.Canceled):
+			return Canceled
+		}
+	}
+
 	for _, e := range exceptions {
 		if Is(err, e.err) {
 			return e.kind

@@ -110,6 +110,9 @@ func (f *Folder) String() string { return fmt.Sprintf("credentials of %s in %s",
 
 // Config returns the configuration of a client. Each connection reads the CAs again, and each login the user and the
 // password, so a running program follows their renewal. Append to its DialOptions; do not replace them.
+//
+// If the store refuses the password after an earlier login has succeeded, calls wait for a new one in the folder. They
+// wait until their context ends, or until 30 s after the first refusal. Clients that share a configuration share that time.
 func (f *Folder) Config() clientv3.Config {
 	secure := f.tls()
 	return clientv3.Config{

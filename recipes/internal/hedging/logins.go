@@ -6,9 +6,12 @@ import (
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Logins returns a dial option that hedges the logins of a client with a number of endpoints.
@@ -54,12 +57,13 @@ type loginKey struct {
 }
 
 type login struct {
-	done   chan struct{}
-	answer *pb.AuthenticateResponse // nil if it has failed
+	done    chan struct{}
+	answer  *pb.AuthenticateResponse // nil if it has failed
+	refusal error                    // of the password, or nil
 }
 
-// do returns the answer to a login that is in progress, or calls send. It shares no errors: they may be those of another
-// caller's context.
+// do returns the answer to a login that is in progress, or calls send. It shares no error but a refusal of the password:
+// others may be those of another caller's context.
 func (s *sharedLogins) do(ctx context.Context, key loginKey, send func() (*pb.AuthenticateResponse, error)) (*pb.AuthenticateResponse, error) {
 	own := &login{done: make(chan struct{})}
 	for {
@@ -72,8 +76,8 @@ func (s *sharedLogins) do(ctx context.Context, key loginKey, send func() (*pb.Au
 		case <-ctx.Done():
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
-		if answer := other.(*login).answer; answer != nil {
-			return answer, nil
+		if other := other.(*login); other.answer != nil || other.refusal != nil {
+			return other.answer, other.refusal
 		}
 	}
 	defer close(own.done)
@@ -81,6 +85,8 @@ func (s *sharedLogins) do(ctx context.Context, key loginKey, send func() (*pb.Au
 	answer, err := send()
 	if err == nil {
 		own.answer = answer
+	} else if storeerr.Is(err, rpctypes.ErrAuthFailed) {
+		own.refusal = err
 	}
 	return answer, err
 }

@@ -138,5 +138,5 @@ func IfUnimplemented(err, instead error) error {
 // IsUnreachable reports whether err means that no response came.
 func IsUnreachable(err error) bool {
 	_, refused := errors.AsType[*diagnose.RefusedError](err)
-	return refused || storeerr.KindOf(err) == storeerr.Unanswered
+	return refused || (storeerr.KindOf(err) == storeerr.Unanswered && !storeerr.IsAccess(err))
 }

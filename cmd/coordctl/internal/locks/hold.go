@@ -35,8 +35,9 @@ func (r request) holding(ttlSeconds int64, f func(request) error) error {
 			return err
 		}
 		err = f(r)
-		closeErr := r.owner.Close()                                 // also after a failure
-		if errors.Is(err, errLost) && storeerr.IsAccess(closeErr) { // so were the renewals
+		closeErr := r.owner.Close() // also after a failure
+		isLost := errors.Is(err, errLost) || errors.Is(err, recipes.ErrSessionExpired)
+		if isLost && storeerr.IsAccess(closeErr) { // so were the renewals
 			return fmt.Errorf("%w; the cluster refuses this user: %w", err, closeErr)
 		}
 		if err != nil {

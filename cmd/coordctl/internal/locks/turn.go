@@ -8,11 +8,13 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/retry"
@@ -115,6 +117,10 @@ func (r request) pauseAfterOutage(err error) (again bool) {
 	}
 	if !recipes.IsOutage(err) || r.Ctx.Err() != nil {
 		return false
+	}
+	if storeerr.Is(err, rpctypes.ErrAuthFailed) && r.Folder != "" {
+		r.SayWhyWaiting("the cluster refuses the password, and " + r.Folder + " has no new one yet")
+		return retry.Sleep(r.Ctx, cli.OutagePause)
 	}
 	if cfg, err := r.Config(); err != nil || diagnose.AllReject(r.Ctx, r.Addresses, cfg.TLS) {
 		return false
