@@ -60,6 +60,10 @@ func TestLibraries(t *testing.T) {
 		t.Parallel()
 		testSecret(t, libraries)
 	})
+	t.Run("rotation", func(t *testing.T) {
+		t.Parallel()
+		testRotation(t, libraries)
+	})
 	t.Run("servers", func(t *testing.T) {
 		t.Parallel()
 		testServers(t, shared, libraries[0])
@@ -130,7 +134,8 @@ func testOwnTests(t *testing.T, s *site, py, node language) {
 		"FOLDERS=" + root + "/recipes/credentials/testdata/folders.json", "ANSWERS=" + root + "/e2e/languages/testdata/answers.json",
 	}
 	run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "discover")...)
-	run(t, node.dir, append(env, node.interpreter, "--test", "fence.test.mjs", "client.test.cjs", "waiting.test.cjs", "folder.test.cjs", "transport.test.cjs")...)
+	run(t, node.dir, append(env, node.interpreter, "--test",
+		"fence.test.mjs", "client.test.cjs", "waiting.test.cjs", "folder.test.cjs", "transport.test.cjs", "password.test.cjs")...)
 }
 
 // command returns a process that ends with the test at the latest.

@@ -1,5 +1,6 @@
 // One call for a hold: its turn in the process, its attempts in the cluster, and its work.
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { checkResult } from "./arguments.js";
 import { Attempt, type Outcome, type Target } from "./attempt.js";
 import {
@@ -14,6 +15,7 @@ import {
 } from "./errors.js";
 import type { Hold } from "./hold.js";
 import { enclosingHolders, type Holder, runUnder } from "./nesting.js";
+import { passwordRetryMs } from "./password.js";
 import type { Queue, Queues, Waiter } from "./queue.js";
 import type { Sessions } from "./session.js";
 import { now, onDeadline } from "./time.js";
@@ -167,6 +169,7 @@ export class Acquisition implements Waiter, Holder {
     } catch (error) {
       this.#interrupt.signal.throwIfAborted();
       if (error instanceof LostError || this.#outlasts(error)) return undefined;
+      if (await this.#pauseForPassword(error)) return undefined;
       if (this.#affectsAll(error, opened)) this.#queue.fail(error);
       if (!isRefusal(error, Code.alreadyExists)) throw error;
       if (keepPlace) throw new LostError(`lost the place in the queue of ${this.target.name}: it was broken`);
@@ -183,7 +186,8 @@ export class Acquisition implements Waiter, Holder {
         this.#queue.busy = !hold || this.target.kind === "lock" || this.target.kind === "election";
         return hold;
       } catch (error) {
-        if (this.#interrupt.signal.aborted || !this.#outlasts(error)) throw error;
+        if (this.#interrupt.signal.aborted) throw error;
+        if (!this.#outlasts(error) && !(await this.#pauseForPassword(error))) throw error;
       }
     }
   }
@@ -193,9 +197,19 @@ export class Acquisition implements Waiter, Holder {
     return this.#waitsThroughOutages && error instanceof UnavailableError && now() < this.#deadline;
   }
 
+  /** Pauses if a new password may end the error, and then reports whether the wait has time left. */
+  async #pauseForPassword(error: unknown): Promise<boolean> {
+    if (!this.context.transport.passwordGrace.mayPass(error)) return false;
+    this.#queue.busy = false; // the cluster's last answer is getting old
+    const leftMs = this.#deadline - now();
+    if (leftMs > 0) await sleep(Math.min(passwordRetryMs, leftMs));
+    return now() < this.#deadline;
+  }
+
   /** Reports whether an error, before or after the session has opened, would end the other waits of the queue too. */
   #affectsAll(error: unknown, opened: boolean): boolean {
     if (error instanceof UnavailableError) return !this.context.waitThroughOutages;
+    if (this.context.transport.passwordGrace.mayPass(error)) return false;
     return error instanceof RefusedError && (!opened || error.code === Code.permissionDenied);
   }
 

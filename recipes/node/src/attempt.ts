@@ -1,7 +1,10 @@
 // An attempt of coord.v1: one place in the cluster's queue, and then one hold.
 
+import { setTimeout as sleep } from "node:timers/promises";
+import { isWrongPassword } from "./answers.js";
 import { ClosedError, Code, isRefusal, LostError, messageOf } from "./errors.js";
 import type { Hold } from "./hold.js";
+import { passwordRetryMs } from "./password.js";
 import type { Participant, Session } from "./session.js";
 import { abortable, onAbort, updateOnRead } from "./signals.js";
 import { now, onDeadline } from "./time.js";
@@ -140,6 +143,7 @@ export class Attempt implements Participant {
       await this.transport.limited("finish", "sessions/release", this.#reference(), { timeoutMs });
       return true;
     } catch (error) {
+      if (isWrongPassword(error)) return false;
       // A bad or forbidden name has no place to give up.
       const badName = isRefusal(error, Code.invalidArgument) || isRefusal(error, Code.permissionDenied);
       return isRefusal(error, Code.aborted) || (badName && this.#progress !== "entered");
@@ -164,10 +168,16 @@ export class Attempt implements Participant {
     return { hold: { token, sortKey, slotTokens, signal: this.signal, releaseAsked: this.#asked.signal }, warnings };
   }
 
-  #callAsHolder<T>(method: string, request: object, options: CallOptions): Promise<T> {
-    return this.transport.limiters.finish.run(options, (timeoutMs) =>
-      this.#call(method, request, { ...options, timeoutMs }),
-    );
+  async #callAsHolder<T>(method: string, request: object, options: CallOptions): Promise<T> {
+    const send = (timeoutMs: number) => this.#call<T>(method, request, { ...options, timeoutMs });
+    for (;;) {
+      try {
+        return await this.transport.limiters.finish.run(options, send);
+      } catch (error) {
+        if (!this.transport.passwordGrace.mayPass(error)) throw error;
+      }
+      await sleep(passwordRetryMs);
+    }
   }
 
   async #call<T>(method: string, request: object, options: CallOptions): Promise<T> {

@@ -1,6 +1,7 @@
 import { isWrongPassword, wantsLogin } from "./answers.js";
 import type { Connections, PostOptions } from "./connections.js";
 import { Code, isRefusal, RefusedError } from "./errors.js";
+import type { PasswordGrace } from "./password.js";
 import type { Settings } from "./settings.js";
 import { abortable } from "./signals.js";
 import { onIOTimeout } from "./time.js";
@@ -16,6 +17,7 @@ export class Login {
   constructor(
     private readonly settings: Settings,
     private readonly connections: Connections,
+    private readonly grace: PasswordGrace,
   ) {}
 
   get hasSucceeded(): boolean {
@@ -62,13 +64,18 @@ export class Login {
   async #authenticate(options: PostOptions): Promise<string> {
     const name = this.settings.user();
     const passwords = name ? this.settings.passwords() : [];
+    const noteFailure = this.grace.beginLogin(JSON.stringify([name, passwords]));
     for (const password of passwords) {
       const login = { name, password };
       try {
-        return (await this.connections.post<{ token: string }>("/v3/auth/authenticate", login, options)).answer.token;
+        const { answer } = await this.connections.post<{ token: string }>("/v3/auth/authenticate", login, options);
+        if (this.settings.followsPassword()) this.grace.noteSuccess();
+        return answer.token;
       } catch (error) {
         if (isRefusal(error, Code.failedPrecondition)) break; // The cluster has no users yet.
-        if (password === passwords.at(-1) || !isWrongPassword(error)) throw error;
+        if (password !== passwords.at(-1) && isWrongPassword(error)) continue;
+        noteFailure(error);
+        throw error;
       }
     }
     return "";

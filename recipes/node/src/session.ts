@@ -155,7 +155,7 @@ export class Session {
   #close(timeoutMs: number): Promise<boolean> {
     return this.transport.limited("finish", "sessions/close", { session: this.id }, { timeoutMs }).then(
       () => true,
-      (error) => !(error instanceof UnavailableError),
+      (error) => !(error instanceof UnavailableError || this.transport.passwordGrace.mayPass(error)),
     );
   }
 

@@ -55,6 +55,11 @@ export class Settings {
     return this.#user?.value() ?? this.#given.user ?? "";
   }
 
+  /** Reports whether the password comes from the folder, where it can change. */
+  followsPassword(): boolean {
+    return this.#passwords !== undefined;
+  }
+
   /** Returns the passwords to try, in order. */
   passwords(): string[] {
     return this.#passwords?.value() ?? [this.#given.password ?? ""];

@@ -6,6 +6,7 @@ import { Connections, type Reply } from "./connections.js";
 import { CertificateError, Code, RefusedError, type UnavailableError } from "./errors.js";
 import { Limiter } from "./limiter.js";
 import { Login } from "./login.js";
+import { PasswordGrace } from "./password.js";
 import type { Settings } from "./settings.js";
 
 const maxSpareConnections = 16;
@@ -36,6 +37,7 @@ export class Transport {
     /** The calls of holders, and releases. */
     finish: new Limiter(32),
   } as const;
+  readonly passwordGrace = new PasswordGrace();
   closed = false;
   /** Is set from when a call has failed at every member until any call is answered. */
   outage: UnavailableError | undefined;
@@ -56,7 +58,7 @@ export class Transport {
   ) {
     this.#common = new Connections(settings);
     this.#slow = new Connections(settings);
-    this.#login = new Login(settings, this.#common);
+    this.#login = new Login(settings, this.#common, this.passwordGrace);
     this.#urls = settings.urls();
   }
 

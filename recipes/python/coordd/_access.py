@@ -50,6 +50,10 @@ class Access:
         """Return the name, or "" for a client that does not log in."""
         return self._user.value() if isinstance(self._user, File) else self._user
 
+    def follows_password(self) -> bool:
+        """Report whether the password comes from the folder, where it can change."""
+        return self._password is None and self._folder is not None
+
     def passwords(self) -> list[str]:
         """Return the passwords to try, in order."""
         if self._password is not None or not self._folder:

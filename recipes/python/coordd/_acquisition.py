@@ -123,6 +123,9 @@ class Acquisition:
             except UnavailableError as error:
                 if not self._outlasts(error):
                     raise
+            except RefusedError as refusal:
+                if now() >= self.deadline or not self.runtime.transport.password_grace.may_pass(refusal):
+                    raise
             waiter.blocked = False
             await self._wait(until=now() + RETRY_SECONDS)
             since = now()
@@ -217,7 +220,7 @@ class Acquisition:
         return pool.submit(job)
 
     async def _wait(self, *futures: Future[Any], until: float = math.inf) -> None:
-        """Wait like first. Raise at an interrupt, and if an outage lasts beyond the deadline."""
+        """Wait like first. Raise at an interrupt, and if an outage or a refused login outlasts the deadline."""
         while True:
             recheck = max(self.deadline, now() + RETRY_SECONDS)
             await first(self._interrupted, *futures, until=min(until, recheck))
@@ -227,6 +230,9 @@ class Acquisition:
                 return
             if outage := self._final_outage():
                 raise outage.error()
+            refusal = self.runtime.transport.password_grace.refusal_since(self._began)
+            if refusal and now() >= self.deadline:
+                raise refusal
 
     def _final_outage(self) -> Outage | None:
         """Return the outage that ends an overdue wait, if there is one.

@@ -2,7 +2,7 @@
 
 import uuid
 
-from ._answers import ABORTED, INVALID_ARGUMENT, JSON, PERMISSION_DENIED
+from ._answers import ABORTED, INVALID_ARGUMENT, JSON, PERMISSION_DENIED, is_wrong_password
 from ._clock import now
 from ._errors import Error, LostError, RefusedError
 from ._future import Future
@@ -74,7 +74,8 @@ class Attempt(Claim):
             self._released = True
         except RefusedError as refusal:
             # A bad or forbidden name has no place to give up.
-            if refusal.code in (INVALID_ARGUMENT, PERMISSION_DENIED) and not self._has_entered:
+            is_bad_name = refusal.code in (INVALID_ARGUMENT, PERMISSION_DENIED) and not is_wrong_password(refusal)
+            if is_bad_name and not self._has_entered:
                 self._released = True
         except (Error, OSError, TypeError, ValueError):
             pass

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from datetime import datetime, timezone
 from typing import Any
@@ -11,6 +12,7 @@ from ._attempt import Attempt
 from ._errors import ClosedError, Error, LostError, RefusedError, UnavailableError
 from ._future import Future
 from ._runtime import Runtime
+from ._session import RETRY_SECONDS
 from ._warnings import warn_of_unconfirmed_release
 
 
@@ -36,6 +38,7 @@ class Grant:
         self.stops: tuple[Future[Any], ...] = (attempt.lost, interrupted, self.finished)  # Each one ends the validity.
         self._interrupted = interrupted
         self._timeout = runtime.options.timeout
+        self._password_grace = runtime.transport.password_grace
 
     def interruption(self) -> Error | None:
         """Return why the work must stop before its end, if it must."""
@@ -97,7 +100,14 @@ class Grant:
 
     def _call_run(self, method: str, scheduled: str, timeout: float, since: float, **result: bool) -> JSON:
         run = {"token": self.attempt.token, "name": self.attempt.name, "scheduled": scheduled, **result}
-        return self.attempt.call(self.pool, method, run, timeout, since)
+        while True:
+            try:
+                return self.attempt.call(self.pool, method, run, timeout, since)
+            except RefusedError as refusal:
+                if not self._password_grace.may_pass(refusal):
+                    raise
+            time.sleep(RETRY_SECONDS)
+            self.check()
 
 
 class BaseHold:

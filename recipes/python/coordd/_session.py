@@ -7,7 +7,6 @@ session. But a busy machine cannot renew a thousand sessions in time. So a clien
 from __future__ import annotations
 
 import threading
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -108,12 +107,14 @@ class Session:
         """End the session with a blocking call, and report success. If no member answers, the scheduler tries on."""
         confirmed = False
         try:
-            with suppress(RefusedError, OSError, ValueError):  # The credentials are gone, so the lease must expire.
-                pool.call("sessions/close", {"session": self.id}, timeout, since)
-                confirmed = True
-            self._revoked = True
+            pool.call("sessions/close", {"session": self.id}, timeout, since)
+            confirmed = self._revoked = True
         except UnavailableError:
             pass
+        except RefusedError as refusal:  # Unless a new password comes, the lease must expire.
+            self._revoked = not self._runtime.transport.password_grace.may_pass(refusal)
+        except (OSError, ValueError):  # The credentials are gone.
+            self._revoked = True
         finally:
             self.discarded.set(None)
         self.closed.set(None)

@@ -29,6 +29,7 @@ from ._answers import (
 )
 from ._clock import now
 from ._errors import RefusedError, UnavailableError
+from ._password import PasswordGrace
 
 # A connection may stay silent after an outage has ended. With these limits, a client is back within 10 s.
 _MAX_TRY_SECONDS = 8
@@ -111,6 +112,7 @@ class Transport:
         self._member = _Member(turn=0)
         self._overloaded_until = 0.0
         self._token: str | None = None  # None before the login; "" if none is needed
+        self.password_grace = PasswordGrace()
         self.closed = False
         self.outage: Outage | None = None  # what all calls have met since the last answer
         self._idle: deque[_Connection] = deque()
@@ -297,13 +299,20 @@ class Transport:
     def _log_in(self, connection: _Connection, deadline: float) -> str:
         name = self._access.user()
         passwords = self._access.passwords() if name else []
+        self.password_grace.check_interval((name, passwords))
+        sent = now()
         for password in passwords:
             login = {"name": name, "password": password}
             try:
-                return str(connection.post("/v3/auth/authenticate", login, "", deadline)["token"])
+                token = str(connection.post("/v3/auth/authenticate", login, "", deadline)["token"])
             except RefusedError as refusal:
                 if refusal.code == FAILED_PRECONDITION:  # The cluster has no users yet.
                     break
                 if password == passwords[-1] or not is_wrong_password(refusal):
+                    self.password_grace.note_refusal((name, passwords), sent, refusal)
                     raise
+            else:
+                if self._access.follows_password():
+                    self.password_grace.note_success()
+                return token
         return ""
