@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"iter"
@@ -243,13 +244,15 @@ func (e *Election) readLeader(ctx context.Context, what string) (now LeaderState
 
 // Observe yields the current leader and then each change: another leader, another proclaimed value, or no leader. The
 // states come in the order of the store's history. Observe may omit leaders that lasted only briefly, but it always
-// yields the latest state. It continues until the loop ends or a request fails permanently, at the latest when ctx ends:
-// then it yields the error and ends.
+// yields the latest state. After a restore from a backup, that is the state of the restored store, whose revision may be
+// lower. Observe continues until the loop ends or a request fails permanently, at the latest when ctx ends: then it yields
+// the error and ends.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[LeaderState, error] {
 	return func(yield func(LeaderState, error) bool) {
 		var last LeaderState
 		tell := func(now LeaderState) (more bool) {
 			same := string(now.KV.GetKey()) == string(last.KV.GetKey()) && now.KV.GetModRevision() == last.KV.GetModRevision()
+			same = same && bytes.Equal(now.KV.GetValue(), last.KV.GetValue()) // a restored store uses revisions again
 			known := same && last.Header != nil
 			last = now
 			return known || yield(now, nil)

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/coordd/coordd/recipes/connection"
 )
@@ -65,13 +66,37 @@ func (s *Session) isBehind(created *pb.ResponseHeader) bool {
 	return created.GetMemberId() != 0 && created.GetRevision() < s.settled.Load()
 }
 
-// watchFor is watch for calls that wait for its events: it counts them in waiting.
+// watchFor is watch for calls that wait for its events: it counts them in waiting. The watch also ends if the store may have
+// been restored, so that the caller reads again.
 func (s *Session) watchFor(ctx context.Context, key string, opts ...clientv3.OpOption) iter.Seq[clientv3.WatchResponse] {
 	return func(yield func(clientv3.WatchResponse) bool) {
 		s.waiting.Add(1)
 		defer s.waiting.Add(-1)
+		ctx, stop := s.untilRestore(ctx)
+		defer stop()
 		s.watch(ctx, key, opts...)(yield)
 	}
+}
+
+// untilRestore returns a context that ends when the store may have been restored from a backup. etcd's client would resume
+// a watch at its old revision, and so skip all changes until the restored store gets there.
+//
+// A session that listens to the epoch ends after a restore. Other sessions go by the connection: a restore stops all members.
+func (s *Session) untilRestore(ctx context.Context) (context.Context, context.CancelFunc) {
+	conn := s.client.ActiveConnection()
+	switch {
+	case conn == nil: // coordd's own client ends with its store
+		return ctx, func() {}
+	case s.epoch.denied == nil && s.ctx.Err() == nil:
+		return join(ctx, s.ctx)
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		conn.WaitForStateChange(ctx, connectivity.Ready)
+	}()
+	return ctx, cancel
 }
 
 // follow waits until a key, or the range that opts select, is as the caller wants it. poll reads the store and returns
