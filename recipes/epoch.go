@@ -35,7 +35,7 @@ func getEpoch(ctx context.Context, kv clientv3.KV, key string) (epoch, error) {
 	if err != nil {
 		return epoch{}, fmt.Errorf("recipes: read the epoch: %w", err)
 	}
-	e := epoch{seen: resp.Header.Revision, cluster: resp.Header.ClusterId}
+	e := epoch{seen: resp.Header.GetRevision(), cluster: resp.Header.GetClusterId()}
 	for _, found := range resp.Kvs {
 		e.text, e.revision = string(found.Value), found.ModRevision
 		if e.number, err = strconv.ParseUint(e.text, 10, 64); err != nil {

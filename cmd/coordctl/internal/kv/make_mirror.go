@@ -49,7 +49,8 @@ func MakeMirrorCommand(f *pflag.FlagSet) cli.Command {
 		Use:   "make-mirror [destination]",
 		Short: "Copy keys to another cluster, and keep the copy up to date",
 		Long: fmt.Sprintf(`Copy keys to another cluster, then copy every change until interrupted. A transaction stays one transaction in the
-destination, unless it has more operations than --max-txn-ops. Leases are not copied.
+destination, unless it has more operations than --max-txn-ops. Leases are not copied. The command fails when the source
+is restored from a backup.
 
 Every %v the command prints how many keys it has written or deleted so far.`, human.Duration(mirrorReportInterval)),
 		Example: `  coordctl --endpoints 10.0.0.1:2379 make-mirror --prefix /config/ --dest-credentials mirror 10.9.0.1:2379
@@ -107,6 +108,9 @@ func (c *mirrorer) report(r cli.Request) {
 
 // copy copies the keys and then their changes. It leaves a member that has no leader, which would hide the changes.
 func (c *mirrorer) copy(r cli.Request) (err error) {
+	guard := guardAgainstRestore(r, cmp.Or(c.prefix, cli.OpenEnd))
+	defer guard.stop(nil)
+
 	copied := c.rev - 1
 	if c.rev <= 1 {
 		if copied, err = c.copyKeys(r); err != nil {
@@ -115,7 +119,8 @@ func (c *mirrorer) copy(r cli.Request) (err error) {
 	}
 	for {
 		reason := errors.New("the watch has ended")
-		for changes := range mirror.NewSyncer(r.Client, c.prefix, copied).SyncUpdates(clientv3.WithRequireLeader(r.Ctx)) {
+		for changes := range mirror.NewSyncer(r.Client, c.prefix, copied).SyncUpdates(clientv3.WithRequireLeader(guard.ctx)) {
+			guard.saw(changes.Header.GetRevision())
 			if err := changes.Err(); err != nil {
 				reason = err
 				break
@@ -126,6 +131,9 @@ func (c *mirrorer) copy(r cli.Request) (err error) {
 			if n := len(changes.Events); n > 0 {
 				copied = changes.Events[n-1].Kv.GetModRevision()
 			}
+		}
+		if guard.isRestored() {
+			return exit.WithAdvice(errRestored, "the destination may have keys that the source has lost; delete the copy, and run the command again without --rev")
 		}
 		if !storeerr.Is(reason, rpctypes.ErrNoLeader) || !retry.Sleep(r.Ctx, cli.OutagePause) {
 			return fmt.Errorf("watch the keys to copy: %w", reason)

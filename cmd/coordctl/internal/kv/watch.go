@@ -34,7 +34,7 @@ func watchCommand(f *pflag.FlagSet) cli.Command {
 		Use:   "watch <key> [range_end] [-- exec-command arg1 arg2 ...]",
 		Short: "Print changes to keys as they happen",
 		Long: `Print changes to a key or a range of keys until interrupted. With --rev, the command first prints the changes since that
-revision. It fails if a compaction has deleted them.
+revision. It fails if a compaction has deleted them. It also fails when the cluster is restored from a backup.
 
 Write a command after -- to run it for each change, one run after the other. Its environment describes the change:
 ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE. The last three are quoted as in Go. If the
@@ -139,18 +139,24 @@ func (w *watch) follow(r cli.Request) error {
 		}
 		w.rev = revision
 	}
+
+	guard := guardAgainstRestore(r, w.keys.Key)
+	defer guard.stop(nil)
 	for {
-		reason, err := w.printChanges(r)
+		reason, err := w.printChanges(r, guard)
 		if err != nil || r.Ctx.Err() != nil {
 			return err
 		}
-		if storeerr.IsTransient(reason) && w.tryRead(r, false) == nil {
+		if guard.isRestored() {
+			return exit.WithAdvice(exit.WithCode(exit.Interrupted, errRestored), "read the keys again, and start a new watch")
+		}
+		if storeerr.IsTransient(reason) && w.tryRead(r) == nil {
 			retry.Sleep(r.Ctx, cli.OutagePause)
 			continue
 		}
 		if storeerr.KindOf(reason) == storeerr.Other { // etcd's client drops a refusal, or keeps only its text
 			mayBeRenewal := r.Folder != "" && errors.Is(reason, errNoReason)
-			switch err := w.tryRead(r, mayBeRenewal); {
+			switch err := w.tryRead(r); {
 			case storeerr.IsAccess(err):
 				reason = err
 			case err == nil && mayBeRenewal: // the read has logged in with a new password
@@ -165,13 +171,14 @@ var errNoReason = errors.New("no reason given")
 
 // printChanges watches once, and returns the reason why the server has canceled the watch. It advances w.rev past what it
 // has printed.
-func (w *watch) printChanges(r cli.Request) (reason, err error) {
-	changes := r.Watch(clientv3.WithRequireLeader(r.Ctx), w.keys.Key, clientv3.WithRange(w.keys.End), clientv3.WithRev(w.rev),
+func (w *watch) printChanges(r cli.Request, guard *restoreGuard) (reason, err error) {
+	changes := r.Watch(clientv3.WithRequireLeader(guard.ctx), w.keys.Key, clientv3.WithRange(w.keys.End), clientv3.WithRev(w.rev),
 		clientv3.WithCreatedNotify(), cli.OptionIf(w.prevKV, clientv3.WithPrevKV()), cli.OptionIf(w.progress, clientv3.WithProgressNotify()))
 	reason = errNoReason
 	for resp := range changes {
+		guard.saw(resp.Header.GetRevision())
 		switch {
-		case r.Ctx.Err() != nil:
+		case guard.ctx.Err() != nil:
 			return reason, nil
 		case resp.Canceled:
 			reason = resp.Err()
@@ -194,16 +201,17 @@ func (w *watch) printChanges(r cli.Request) (reason, err error) {
 	return reason, nil
 }
 
-// tryRead fails if no member has a leader, or the user may not read the watched keys. With awaitPassword it repeats
-// a failed login for --command-timeout, because a folder gets its new password later than the cluster.
-func (w *watch) tryRead(r cli.Request, awaitPassword bool) error {
-	for end := time.Now().Add(r.CommandTimeout); ; {
+// tryRead fails if no member has a leader, or the user may not read the watched keys. It waits as long as the client
+// waits for a new password.
+func (w *watch) tryRead(r cli.Request) error {
+	for {
 		err := r.Timed(func(r cli.Request) error {
 			return cli.ErrorOf(recipes.Hedge(r.Ctx, r.Client, func(ctx context.Context) (*clientv3.GetResponse, error) {
 				return r.Get(ctx, w.keys.Key, clientv3.WithRange(w.keys.End), clientv3.WithCountOnly())
 			}))
 		})
-		if !awaitPassword || !storeerr.Is(err, rpctypes.ErrAuthFailed) || time.Now().After(end) || !retry.Sleep(r.Ctx, time.Second) {
+		awaitsPassword := storeerr.IsTransient(err) && storeerr.Is(err, rpctypes.ErrAuthFailed)
+		if !awaitsPassword || r.Ctx.Err() != nil {
 			return err
 		}
 	}

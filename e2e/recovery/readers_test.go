@@ -1,0 +1,122 @@
+//go:build long
+
+package recovery
+
+import (
+	"bufio"
+	"context"
+	"strings"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
+)
+
+// rewind is a store that is far ahead of its backup.
+type rewind struct {
+	*cluster.Cluster
+	client *clientv3.Client
+	backup string
+}
+
+func startRewind(t *testing.T) rewind {
+	store := harness.StartCluster(t, 1)
+	r := rewind{store, harness.NewClient(t, store.Endpoints()...), harness.SaveSnapshot(t, harness.Coordctl, store.Members[0])}
+	for range 50 {
+		harness.Put(t, r.client, "k", "")
+	}
+	return r
+}
+
+func (r rewind) restore(t *testing.T) {
+	r.Members[0].Kill()
+	harness.Restore(t, harness.Coordctl, r.backup, r.Cluster, r.Members)
+	harness.StartReady(t, r.Members[0])
+}
+
+func (r rewind) elect(t *testing.T, value string) {
+	_, err := recipes.NewElection(harness.NewSession(t, r.client), "scheduler", nil).Campaign(harness.Context(t), value)
+	testenv.Must(t, err)
+}
+
+func TestObserveFollowsARestore(t *testing.T) {
+	t.Parallel()
+	for name, open := range map[string]func(*testing.T, *clientv3.Client) *recipes.Session{
+		"a live session": harness.NewSession,
+		"a session that has ended": func(t *testing.T, c *clientv3.Client) *recipes.Session {
+			s := harness.NewSession(t, c)
+			testenv.Must(t, s.Close())
+			return s
+		},
+		"an attached session": func(t *testing.T, c *clientv3.Client) *recipes.Session {
+			return recipes.AttachSession(t.Context(), c, clientv3.NoLease)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := startRewind(t)
+			r.elect(t, "old")
+			election := recipes.NewElection(open(t, harness.NewClient(t, r.Endpoints()...)), "scheduler", nil)
+
+			leaders, ctx := make(chan string, 10), harness.Context(t)
+			go observe(ctx, election, leaders)
+			if got := <-leaders; got != "old" {
+				t.Fatalf("Observe begins with %q", got)
+			}
+			r.restore(t)
+			r.elect(t, "new")
+
+			got := <-leaders
+			if got == "" { // nobody has led for a moment
+				got = <-leaders
+			}
+			if got != "new" {
+				t.Errorf("after the restore, Observe yields %q, want the new leader", got)
+			}
+		})
+	}
+}
+
+// observe sends the value of each leader, and at last the error.
+func observe(ctx context.Context, election *recipes.Election, leaders chan<- string) {
+	for state, err := range election.Observe(ctx) {
+		if err != nil {
+			leaders <- err.Error()
+			return
+		}
+		leaders <- string(state.KV.GetValue())
+	}
+}
+
+func TestWatchingCommandsFailAfterARestore(t *testing.T) {
+	t.Parallel()
+	r := startRewind(t)
+	destination := harness.StartProtected(t, 1)
+	folder := destination.NewCredentials(t, "mirror", "--prefix", "k")
+
+	var watchLog, mirrorLog strings.Builder
+	watch := harness.Command(t, harness.Coordctl, "--endpoints", r.Endpoints()[0], "watch", "k", "--rev", "1")
+	out, err := watch.StdoutPipe()
+	testenv.Must(t, err)
+	watch.Stderr = &watchLog
+	testenv.Must(t, watch.Start())
+	_, err = bufio.NewReader(out).ReadString('\n')
+	testenv.Must(t, err)
+
+	mirror := harness.Command(t, harness.Coordctl, "--endpoints", r.Endpoints()[0], "make-mirror", "--prefix", "k", "--dest-credentials", folder)
+	mirror.Stderr = &mirrorLog
+	testenv.Must(t, mirror.Start())
+	harness.Await(t, "the mirror lacks the key", func() bool { return destination.Coordctl(t, "get", "k") != "" })
+
+	r.restore(t)
+	if err := watch.Wait(); err == nil || !strings.Contains(watchLog.String(), "restored from a backup") {
+		t.Errorf("watch ends with %v\n%s", err, &watchLog)
+	}
+	if err := mirror.Wait(); err == nil || !strings.Contains(mirrorLog.String(), "restored from a backup") {
+		t.Errorf("make-mirror ends with %v\n%s", err, &mirrorLog)
+	}
+}
