@@ -33,7 +33,7 @@ func connectionOf(kv clientv3.KV) *grpc.ClientConn {
 	return nil
 }
 
-// endpointsOf returns at how many endpoints the requests of kv take turns; 1 if that is unknown.
+// endpointsOf returns how many endpoints the requests of kv can reach; 1 if that is unknown.
 func endpointsOf(kv clientv3.KV) int {
 	if c, ok := kv.(*clientv3.Client); ok && c.ActiveConnection() != nil {
 		return len(c.Endpoints())

@@ -96,9 +96,9 @@ func (s *Session) retry(ctx context.Context, op func(context.Context) error) err
 	}
 }
 
-// skipUnresponsiveMember lets the next request go to the endpoint after one that does not answer. The client's other requests
-// take turns at the endpoints too, and renewals have the same period as tries. So without this, each try of a request can
-// reach the same member.
+// skipUnresponsiveMember lets the next request go to the endpoint after one that does not answer. In a client of clientv3.New,
+// all requests take turns at the endpoints, and renewals have the same period as tries. So without this, each try of a
+// request can reach the same member.
 func (s *Session) skipUnresponsiveMember(ctx context.Context) {
 	if !s.hasSeveralEndpoints() {
 		return

@@ -1,6 +1,7 @@
 // Package connection turns endpoints and an identity into a client of coordd or etcd. All programs of coordd connect
 // through it, so all their clients behave alike:
 //
+//   - They send their requests to one member, which they choose at random, and again each minute.
 //   - They leave a member that has stopped answering, and one that still waits for its cluster.
 //   - No degraded member stops a login.
 //   - They are back within 10 s after an outage of any length.
@@ -61,14 +62,17 @@ func Configure(endpoints []string, id Identity) (clientv3.Config, error) {
 
 // New returns a client for a configuration from [Configure]. With a password it logs in at once, within
 // config.DialTimeout. Otherwise it connects on first use. The caller closes the client.
+//
+// A [grpc.WithDefaultServiceConfig] in config.DialOptions replaces the way in which the client chooses a member.
 func New(config clientv3.Config) (*clientv3.Client, error) {
 	delays := backoff.DefaultConfig
 	delays.MaxDelay = maxReconnectDelay
-	config.DialOptions = append(slices.Clip(config.DialOptions),
+	config.DialOptions = slices.Concat(useBalancer(), config.DialOptions, []grpc.DialOption{
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: delays, MinConnectTimeout: connectTimeout}),
 		skipJoining(len(config.Endpoints)),
 		hedging.Logins(len(config.Endpoints)),
-	)
+		markStreams(),
+	})
 	return clientv3.New(config)
 }
 

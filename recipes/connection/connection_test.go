@@ -24,10 +24,11 @@ import (
 	"github.com/coordd/coordd/recipes/connection"
 )
 
-// member serves puts and logins. Its answer decides how each ends.
+// member serves puts, logins and watch streams. Its answer decides how each ends.
 type member struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedAuthServer
+	pb.UnimplementedWatchServer
 	answer func(context.Context) error
 	isDown atomic.Bool
 }
@@ -42,16 +43,19 @@ func (m *member) Authenticate(ctx context.Context, _ *pb.AuthenticateRequest) (*
 	return &pb.AuthenticateResponse{Token: "token"}, m.answer(ctx)
 }
 
+func (m *member) Watch(stream pb.Watch_WatchServer) error { return m.answer(stream.Context()) }
+
 func (m *member) serve(t *testing.T, l net.Listener) {
 	server := grpc.NewServer()
 	pb.RegisterKVServer(server, m)
 	pb.RegisterAuthServer(server, m)
+	pb.RegisterWatchServer(server, m)
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 }
 
 // connect returns a client of members without sockets, which would stop the clock of a bubble.
-func connect(t *testing.T, id connection.Identity, members map[string]*member) *clientv3.Client {
+func connect(t *testing.T, id connection.Identity, members map[string]*member, options ...grpc.DialOption) *clientv3.Client {
 	t.Helper()
 	var endpoints []string
 	listeners := map[string]*bufconn.Listener{}
@@ -70,6 +74,7 @@ func connect(t *testing.T, id connection.Identity, members map[string]*member) *
 		}
 		return listeners[address].DialContext(ctx)
 	}))
+	config.DialOptions = append(config.DialOptions, options...)
 	client, err := connection.New(config)
 	if err != nil {
 		t.Fatal(err)

@@ -1,8 +1,9 @@
 // Package hedging keeps a degraded member from stopping a request.
 //
-// etcd's client sends requests to its endpoints in turn, also to a member that is frozen or waits for its disk. No
-// probe finds such a member: it can become degraded at any time, and in a quiet cluster it answers reads although its
-// disk hangs. So requests are hedged: sent again while the first try is still unanswered.
+// Any request can reach a member that is frozen or waits for its disk. No probe finds such a member: it can become
+// degraded at any time, and in a quiet cluster it answers reads although its disk hangs. So requests are hedged: sent
+// again while the first try is still unanswered. A client of package connection sends each copy to another member, with
+// the help of [Choose]. etcd's client uses its endpoints in turn.
 package hedging
 
 import (
@@ -24,8 +25,8 @@ const (
 	MaxDelay     = 500 * time.Millisecond
 )
 
-// triesPerEndpoint bounds the tries of Send. One each is not enough, because the client's other requests take turns at the
-// endpoints too.
+// triesPerEndpoint bounds the tries of Send. One each is not enough, because the client's other requests also change
+// which endpoint is next.
 const triesPerEndpoint = 3
 
 // Send calls send. With several endpoints, it calls it again while earlier calls are unanswered, and after transient errors.
@@ -63,7 +64,7 @@ func Race[T any](
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer close(decided)
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(withTries(ctx))
 	defer cancel()
 	start := func(first bool) {
 		calls.Go(func() {

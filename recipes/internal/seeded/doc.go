@@ -1,10 +1,10 @@
 // Package seeded has only tests. They run every recipe against a model of a cluster whose members are behind, frozen,
 // cut off or killed, on the clock of testing/synctest.
 //
-// The programs use the public API of recipes and etcd's own client, with one endpoint for each of three members. So
-// the client's round robin, its retries and its resumption of watches decide where a request or a watch goes. All
-// members share one true store. Each shows it with its own delay, and answers from its own copy what etcd or coordd
-// would answer from there.
+// The programs use the public API of recipes and etcd's own client, with one endpoint for each of three members. Half
+// of them make it with package connection. So the real balancers, the client's retries and its resumption of watches
+// decide where a request or a watch goes. All members share one true store. Each shows it with its own delay, and answers
+// from its own copy what etcd or coordd would answer from there.
 //
 // After every step, checkers compare what the programs were told with the true store: exclusion, the order of tokens, and
 // that no loss is false. With at most one degraded member at a time, sessions with a TTL of 5 s must keep their leases, and
@@ -17,7 +17,7 @@
 // numbers may be in use at once. Once the faults have ended, each shard must have an owner, and the shares must be even.
 //
 // A seed decides the recipe, the store, the faults and the programs' choices. It does not decide the order of goroutines,
-// or the member at which the round robin begins. So the command that a failure prints runs its seed many times.
+// or the member that a client chooses first. So the command that a failure prints runs its seed many times.
 // -steps 1000 prints more of the run.
 //
 //	go test ./recipes/internal/seeded -run TestRecipes -seeds 5000

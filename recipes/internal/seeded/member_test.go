@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/connection"
 )
 
 // health is the state of a member.
@@ -152,9 +153,13 @@ func (w *world) newClient(name string, members ...*member) *clientv3.Client {
 	for _, m := range members {
 		config.Endpoints = append(config.Endpoints, fmt.Sprintf("http://%s:2379", m))
 	}
+	create := clientv3.New
+	if w.mixesClients && w.dice(name+" connects").oneIn(2) {
+		create = connection.New
+	}
 	var c *clientv3.Client
 	var err error
-	w.outside(func() { c, err = clientv3.New(config) })
+	w.outside(func() { c, err = create(config) })
 	if err != nil {
 		panic(err) // New only checks the configuration
 	}

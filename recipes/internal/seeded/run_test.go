@@ -25,6 +25,8 @@ type plan struct {
 	workers  int           // of a session, at most
 	pause    time.Duration // before a round, at most
 	workTime time.Duration // in which programs begin new rounds
+
+	mixesClients bool // half of the clients are from package connection
 }
 
 // product is the store whose behavior the members have.
@@ -40,6 +42,7 @@ var products = []product{etcd, coordd}
 func (p plan) test(t *testing.T) {
 	function, _, _ := strings.Cut(t.Name(), "/")
 	synctest.Test(t, func(t *testing.T) {
+		p.mixesClients = true
 		w := newWorld(p)
 		switch {
 		case p.crowd:
