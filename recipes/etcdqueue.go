@@ -82,6 +82,8 @@ type etcdQueue struct {
 	skipsData   bool // it waits only for contenders
 }
 
+func (l etcdQueue) ownPrefix() string { return l.own }
+
 // etcdPage is how many keys of etcd's queue are read first. The same range also has the keys of locks with longer
 // names.
 const etcdPage = 16

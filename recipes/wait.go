@@ -35,6 +35,8 @@ type waitQueue interface {
 	ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error)
 	// free returns ErrLocked, or conditions under which a try enters the queue. Only ahead proves that it is first.
 	free(ctx context.Context, e *entry) ([]clientv3.Cmp, error)
+	// ownPrefix returns the prefix below which an entry waits for every older key.
+	ownPrefix() string
 }
 
 // predecessor is the key in the queue that a waiter waits for.
@@ -68,6 +70,8 @@ func (l prefixQueue) free(context.Context, *entry) ([]clientv3.Cmp, error) {
 	return []clientv3.Cmp{absent(string(l)).WithPrefix()}, nil
 }
 
+func (l prefixQueue) ownPrefix() string { return string(l) }
+
 // isOwn reports whether the key belongs to e's own attempt, which another process may have begun.
 func (e *entry) isOwn(kv *mvccpb.KeyValue) bool {
 	return e.named && strings.Contains(string(kv.Key), e.attempt())
@@ -79,8 +83,10 @@ func (w *waiter) acquire(caller context.Context, onlyIfFree bool) error {
 	defer stop()
 	commit, s := w.commit, w.session
 	// Notify and Warn must be called before w waits. And a request that waits counts toward maxRequests, which a busy
-	// session needs for others.
-	if !onlyIfFree && w.hasTurns() && s.options.Notify == nil && s.options.Warn == nil && len(s.requests) < maxRequests/2 {
+	// session needs for others. With several endpoints, a creation must not wait either: it cannot be hedged, and the
+	// wait would hide a silent member.
+	mayWait := s.options.Notify == nil && s.options.Warn == nil && len(s.requests) < maxRequests/2 && !s.hasSeveralEndpoints()
+	if !onlyIfFree && w.hasTurns() && mayWait {
 		commit = w.untilTurn
 	}
 	ahead, err := w.enqueue(ctx, onlyIfFree, commit)
@@ -179,14 +185,15 @@ func (w *waiter) settle(caller, ctx context.Context, ahead *predecessor, err err
 // wait returns nil when w is first in the queue. It watches only the entry directly ahead, so a release wakes one
 // waiter.
 func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
-	if w.hasTurns() {
-		call, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), w.session.requestTimeout())
-		told, _ := w.untilTurn(call, transaction{when: []clientv3.Cmp{w.guard()}}) // a read follows an error
-		cancel()
-		if told.turn != nil {
-			w.lastHeader.Store(told.turn)
+	switch {
+	case w.hasTurns():
+		if turn := w.awaitTurn(ctx); turn != nil {
+			w.lastHeader.Store(turn)
 			return nil
 		}
+		ahead, err = w.ahead(ctx)
+	case w.usesTurnAsHint(ahead):
+		w.awaitTurn(ctx)
 		ahead, err = w.ahead(ctx)
 	}
 	for ahead != nil && err == nil {
@@ -202,8 +209,40 @@ func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
 // two messages, while a watch takes five more.
 func (w *waiter) hasTurns() bool {
 	_, plain := w.queue.(prefixQueue)
-	return plain && w.session.onCoordd.Load() && w.session.isDirect()
+	return plain && w.session.reportsTurns()
 }
+
+// reportsTurns reports whether the session can call coord.v1.Turns.
+func (s *Session) reportsTurns() bool { return s.onCoordd.Load() && s.isDirect() }
+
+// usesTurnAsHint reports whether a lock in both layouts should wait for its turn in the queue of recipes, because that
+// wait can be hedged and a watch cannot. The turn grants nothing: a key in etcd's queue may still be ahead.
+func (w *waiter) usesTurnAsHint(ahead *predecessor) bool {
+	s := w.session
+	return w.outlivesMirror && s.reportsTurns() && s.hasSeveralEndpoints() && strings.HasPrefix(ahead.key, w.queue.ownPrefix())
+}
+
+// awaitTurn waits for one try until w is first in the queue of recipes. It returns nil if no turn came, for whatever reason.
+//
+// A silent member would hold up everybody behind w, and looks just like a long wait. So the request, which writes
+// nothing, is hedged. Its copies wait too, so there are only enough to get past a minority of silent members.
+func (w *waiter) awaitTurn(ctx context.Context) *pb.ResponseHeader {
+	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), w.session.requestTimeout())
+	defer cancel()
+
+	copiesLeft := min(endpointsOf(w.session.client)/2, maxTurnCopies)
+	another := func() bool {
+		copiesLeft--
+		return copiesLeft >= 0
+	}
+	told, _ := hedgeIf(ctx, w.session, another, func(ctx context.Context, _ bool) (reply, error) { // the caller reads after an error
+		return w.untilTurn(ctx, transaction{when: []clientv3.Cmp{w.guard()}})
+	})
+	return told.turn
+}
+
+// maxTurnCopies is the number of members that a cluster of five can lose.
+const maxTurnCopies = 2
 
 // untilTurn is the committer of a waiter that hasTurns. If the transaction succeeds, the answer comes when w is first in
 // its queue, or without a turn shortly before the try ends: the member may never hear of the release. A longer wait
@@ -216,7 +255,7 @@ func (w *waiter) untilTurn(ctx context.Context, t transaction) (reply, error) {
 	client, maxWait := w.session.client, w.session.requestTimeout()*3/4
 	_, _ = t.commit(ctx, clientv3.NewKVFromKVClient(&written, client))
 	answer, err := coordv1.NewTurnsClient(client.ActiveConnection()).Enter(ctx, &coordv1.EnterRequest{
-		Txn: written.txn, Queue: []byte(w.queue.(prefixQueue)), Key: []byte(w.key), WaitMs: uint32(maxWait.Milliseconds()),
+		Txn: written.txn, Queue: []byte(w.queue.ownPrefix()), Key: []byte(w.key), WaitMs: uint32(maxWait.Milliseconds()),
 	}, written.options...)
 	if status.Code(err) == codes.Unimplemented { // the program of this member changes, from or to another one
 		w.session.onCoordd.Store(false)

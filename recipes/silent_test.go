@@ -1,0 +1,105 @@
+package recipes_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/coordtest"
+)
+
+// turnCalls counts the calls that wait for a turn. The first ones reach members that never answer.
+type turnCalls struct {
+	silent int32
+	sent   atomic.Int32
+}
+
+func (c *turnCalls) intercept(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
+	if method == coordv1.Turns_Enter_FullMethodName && c.sent.Add(1) <= c.silent {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return invoke(ctx, method, request, reply, conn, opts...)
+}
+
+// session returns a session whose client knows the server under several endpoints.
+func (c *turnCalls) session(t *testing.T, server *coordtest.Server, endpoints int) *recipes.Session {
+	config := server.NewLine().Config()
+	for i := 1; i < endpoints; i++ {
+		config.Endpoints = append(config.Endpoints, fmt.Sprintf("http://member%d:2379", i))
+	}
+	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(c.intercept))
+
+	s := openSession(t, dial(t, config), recipes.DefaultTTLSeconds)
+	synctest.Wait() // it knows that the store is coordd
+	return s
+}
+
+// startLock returns once an acquisition holds or waits. The channel gets its hold, or nil after an error.
+func startLock(ctx context.Context, s *recipes.Session, options recipes.MutexOptions) <-chan *recipes.Hold {
+	granted := make(chan *recipes.Hold, 1)
+	go func() {
+		hold, _ := recipes.NewMutex(s, "it", &options).Lock(ctx)
+		granted <- hold
+	}()
+	time.Sleep(100 * time.Millisecond) // of the bubble's clock
+	return granted
+}
+
+func TestWaiterPassesASilentMinority(t *testing.T) {
+	for _, options := range []recipes.MutexOptions{{}, {BothLayouts: true}} {
+		for _, members := range []int{3, 5} {
+			synctest.Test(t, func(t *testing.T) {
+				server, calls := coordtest.Start(t), &turnCalls{silent: int32(members / 2)}
+				holder := <-startLock(t.Context(), openSession(t, server.NewClient(t).Client, 60), options)
+				waiter := startLock(t.Context(), calls.session(t, server, members), options)
+
+				time.Sleep(1900 * time.Millisecond) // enough for more copies, but not for the end of the try
+				if sent := calls.sent.Load(); sent != calls.silent+1 || len(waiter) > 0 {
+					t.Fatalf("%d members, %+v: the waiter has sent %d calls, want it to wait with %d", members, options, sent, calls.silent+1)
+				}
+
+				if err := holder.Unlock(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(100 * time.Millisecond)
+				if len(waiter) == 0 || <-waiter == nil {
+					t.Errorf("%d members, %+v: the waiter has not got the free lock", members, options)
+				}
+			})
+		}
+	}
+}
+
+func TestTurnDoesNotPassAHolderInEtcdsLayout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, calls, both := coordtest.Start(t), new(turnCalls), recipes.MutexOptions{BothLayouts: true}
+		others := openSession(t, server.NewClient(t).Client, 60)
+		holder := <-startLock(t.Context(), others, recipes.MutexOptions{EtcdLayout: true})
+		between, leave := context.WithCancel(t.Context())
+		startLock(between, others, both)
+		waiter := startLock(t.Context(), calls.session(t, server, 3), both)
+
+		leave() // now the waiter is first in the queue of recipes
+		time.Sleep(time.Minute)
+		if calls.sent.Load() == 0 || len(waiter) > 0 {
+			t.Fatalf("after %d calls for its turn, %d waiters have finished; want a call, and none", calls.sent.Load(), len(waiter))
+		}
+
+		if err := holder.Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if <-waiter == nil {
+			t.Error("the waiter has failed")
+		}
+	})
+}
