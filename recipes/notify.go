@@ -120,7 +120,7 @@ func (s *Session) whileOpening(ctx context.Context, op func(context.Context) err
 		err := op(try)
 		if now := s.now(); storeerr.IsTransient(err) && ctx.Err() == nil && now-reported >= s.ttl {
 			reported = now
-			s.options.notifyNoSession(now-started, err)
+			s.options.notifyNoSession(now-started, s.explain(err))
 		}
 		return err
 	})

@@ -42,7 +42,7 @@ func Leader(ctx context.Context, client *clientv3.Client, name string) (string, 
 	s := AttachSession(ctx, client, clientv3.NoLease)
 	defer s.Close()
 	state, err := NewElection(s, name, nil).Leader(ctx)
-	return string(state.KV.GetValue()), err
+	return string(state.KV.GetValue()), s.explain(err)
 }
 
 // RunOnce is [WithLock] for a job that every host starts. It calls f unless the job has run for the scheduled time or a

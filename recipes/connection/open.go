@@ -36,7 +36,7 @@ func Open(ctx context.Context, endpoints []string, id Identity) (*clientv3.Clien
 		config.Endpoints = []string{localEndpoint}
 	}
 	first := &firstLogin{ctx: ctx}
-	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(first.intercept))
+	config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(first.intercept), addDiagnosis(config))
 	client, err := New(config)
 	if err != nil {
 		return nil, fmt.Errorf("connection: log in as %s at %s: %w", config.Username, strings.Join(config.Endpoints, ","), err)

@@ -16,6 +16,10 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/net/http2"
+
+	"github.com/coordd/coordd/recipes/connection"
 )
 
 const (
@@ -46,7 +50,7 @@ func Probe(ctx context.Context, endpoint string, secure *tls.Config) error {
 
 	greeting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return adviseTLS(handshake(greeting, conn))
+	return explain(handshake(greeting, conn), conn)
 }
 
 // Dial connects to an endpoint as a client does. secure is as for Probe, and protocol is offered in the TLS handshake, which
@@ -103,7 +107,7 @@ func rejects(ctx context.Context, endpoint string, secure *tls.Config) bool {
 		return true
 	}
 	err := Probe(ctx, endpoint, secure)
-	if errors.Is(err, errNeedsTLS) { // a load balancer without servers looks the same, but it has no certificate
+	if errors.As(err, new(needsTLSError)) { // a load balancer without servers looks the same, but it has no certificate
 		err = Probe(ctx, "https://"+Address(endpoint), nil)
 		return err == nil || isCertificateError(err)
 	}
@@ -112,10 +116,13 @@ func rejects(ctx context.Context, endpoint string, secure *tls.Config) bool {
 
 // isCertificateError reports whether one side of a handshake does not accept the certificate of the other.
 func isCertificateError(err error) bool {
-	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
-		return strings.Contains(alert.Error(), "certificate")
-	}
-	return errors.As(err, new(*tls.CertificateVerificationError))
+	return isCertificateAlert(err) || errors.As(err, new(*tls.CertificateVerificationError))
+}
+
+// isCertificateAlert reports whether the server does not accept the client's certificate.
+func isCertificateAlert(err error) bool {
+	alert, ok := errors.AsType[*net.OpError](err)
+	return ok && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate")
 }
 
 // checkForm returns an error for an endpoint to which etcd's client cannot connect.
@@ -162,7 +169,13 @@ func Address(endpoint string) string {
 // clientPreface is how a client begins HTTP/2: the magic and an empty SETTINGS frame (RFC 9113, section 3.4).
 const clientPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 
-var errNeedsTLS = errors.New("the server does not accept connections without TLS")
+// needsTLSError reports that a server has rejected a connection without TLS.
+type needsTLSError struct{ diagnosis string }
+
+func (e needsTLSError) Error() string {
+	return e.diagnosis + ": give --credentials or --secret-file, or be root on a member. " +
+		"If the cluster has certificates of its own, write https:// and give its CA"
+}
 
 // handshake starts HTTP/2 with the server, and reads the first byte of the response.
 func handshake(ctx context.Context, conn net.Conn) error {
@@ -177,33 +190,29 @@ func handshake(ctx context.Context, conn net.Conn) error {
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 		return errors.New("the server accepts the connection but does not answer")
 	}
-	if _, encrypted := conn.(*tls.Conn); !encrypted && (err != nil || first[0] != 0) {
-		return fmt.Errorf("%w: give --credentials or --secret-file, or be root on a member. "+
-			"If the cluster has certificates of its own, write https:// and give its CA", errNeedsTLS)
+	if _, encrypted := conn.(*tls.Conn); !encrypted && err == nil && first[0] != 0 {
+		return http2.ErrFrameTooLarge // as a gRPC client reports it
 	}
 	return err
 }
 
-// adviseTLS adds to a handshake error which flag or address to correct.
-func adviseTLS(err error) error {
-	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
-	alert, isAlert := errors.AsType[*net.OpError](err)
-	isAlert = isAlert && alert.Op == "remote error"
+// explain adds to the error of a handshake on conn its diagnosis, and which flags to correct.
+func explain(err error, conn net.Conn) error {
+	_, encrypted := conn.(*tls.Conn)
+	diagnosis := connection.Diagnose(err, encrypted)
 	switch {
-	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w: give the certificate of the CA that signed it with --cacert", err)
+	case diagnosis == "":
+		return err
+	case !encrypted:
+		return needsTLSError{diagnosis}
 	case errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("%w: the server does not use TLS; write http:// and leave out the TLS flags", err)
-	case isInvalid && invalid.Reason == x509.Expired:
-		return fmt.Errorf("%w: renew the server's certificate, or correct the clock of this machine", err)
-	case errors.As(err, new(x509.HostnameError)):
-		return fmt.Errorf("%w: connect to a name or address of the certificate, or give the server one for this address", err)
-	case isAlert && strings.Contains(err.Error(), "expired certificate"):
-		return fmt.Errorf("%w: renew the certificate of --cert, or correct the clock of this machine", err)
-	case isAlert && strings.Contains(err.Error(), "certificate"):
-		return fmt.Errorf("%w: give a client certificate that the server trusts, with --cert and --key", err)
+		diagnosis += "; write http:// and leave out the TLS flags"
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		diagnosis += " with --cacert"
+	case isCertificateAlert(err):
+		diagnosis += "; see --cert and --key"
 	}
-	return err
+	return fmt.Errorf("%w: %s", err, diagnosis)
 }
 
 // RefusedError reports that no server listens at any endpoint.

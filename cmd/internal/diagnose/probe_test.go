@@ -64,8 +64,9 @@ func TestSharedProblemIsToldOnce(t *testing.T) {
 
 	patient := WithProbeTimeout(t.Context(), time.Minute)
 	_, problems := ProbeAll(patient, []string{endpoints[0], "127.0.0.1", endpoints[1]}, nil)
-	want := strings.Join(endpoints, ", ") + ": " + errNeedsTLS.Error()
-	if !strings.HasPrefix(problems, want) || strings.Count(problems, errNeedsTLS.Error()) != 1 {
+	const needsTLS = "the server does not accept connections without TLS"
+	want := strings.Join(endpoints, ", ") + ": " + needsTLS
+	if !strings.HasPrefix(problems, want) || strings.Count(problems, needsTLS) != 1 {
 		t.Errorf("the problems are %q, want %q once", problems, want)
 	}
 	if !strings.Contains(problems, "; 127.0.0.1: the port is missing") {
