@@ -118,9 +118,9 @@ func waitForTurn(t *experiment.T, client *clientv3.Client, name string) outcome 
 
 // useRecipes starts a program that holds a lock, leads, and runs a job, and a second one that waits for all three. At the end,
 // the first one finishes. The second one must get the lock and the leadership, and must not run the job again.
-func useRecipes(t *experiment.T, r *fixture, name string, end <-chan struct{}) outcome {
+func useRecipes(t *experiment.T, r *fixture, create newClient, name string, end <-chan struct{}) outcome {
 	newSession := func() *recipes.Session {
-		s := must.Get(recipes.NewSession(t, r.connect(t, r.members...), &recipes.SessionOptions{TTLSeconds: *ttlSeconds}))
+		s := must.Get(recipes.NewSession(t, r.connectWith(t, create, r.members...), &recipes.SessionOptions{TTLSeconds: *ttlSeconds}))
 		t.Cleanup(func() { go s.Detach() })
 		return s
 	}

@@ -20,12 +20,14 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coordd/coordd/e2e/internal/disks"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/internal/network"
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/connection"
 )
 
 var (
@@ -149,9 +151,12 @@ func play(t *experiment.T, r *fixture, leads bool, f fault) error {
 				check{"etcd's client", m, false, keepLease(t, client, lasted)},
 				check{"coord.v1 holder", m, false, holdInMember(t, client, fmt.Sprint(m.Name, phase), lasted)})
 		}
-		checks = append(checks,
-			check{"recipes, ending as the fault begins", nil, false, useRecipes(t, r, fmt.Sprint("early", phase), begun)},
-			check{"recipes, ending later", nil, false, useRecipes(t, r, fmt.Sprint("late", phase), lasted)})
+		for maker, create := range map[string]newClient{"clientv3": clientv3.New, "connection": connection.New} {
+			who, name := "recipes with "+maker+".New", fmt.Sprint(maker, phase)
+			checks = append(checks,
+				check{who + ", ending as the fault begins", nil, false, useRecipes(t, r, create, "early-"+name, begun)},
+				check{who + ", ending later", nil, false, useRecipes(t, r, create, "late-"+name, lasted)})
+		}
 		receive(t, next)
 	}
 	degraded := r.inRole(t, leads)

@@ -88,15 +88,23 @@ func startFixture(t *experiment.T, dir string, withDisks bool) *fixture {
 	return r
 }
 
-// connect returns etcd's client with its defaults, until the experiment ends. It has no DialKeepAliveTime.
+// connect returns etcd's client with its defaults, until the experiment ends.
 func (r *fixture) connect(t *experiment.T, members ...*member) *clientv3.Client {
+	return r.connectWith(t, clientv3.New, members...)
+}
+
+// newClient is clientv3.New or connection.New.
+type newClient func(clientv3.Config) (*clientv3.Client, error)
+
+// connectWith returns a client until the experiment ends. It has no DialKeepAliveTime.
+func (r *fixture) connectWith(t *experiment.T, create newClient, members ...*member) *clientv3.Client {
 	var endpoints []string
 	for _, m := range members {
 		endpoints = append(endpoints, m.ClientURL)
 	}
 	config := cluster.Config(endpoints...)
 	config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(r.clients.Dial)}
-	client, err := clientv3.New(config)
+	client, err := create(config)
 	experiment.Step("connect", err)
 	t.Cleanup(func() { go client.Close() }) // it may wait for a member that is frozen
 	return client
