@@ -1,6 +1,6 @@
 # A target needs only Go and make, unless it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients libraries nfpm modules released earlier-releases play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference released-links prove-locks faults soak bench bench-programs pgo bench-growth bench-locks bench-sessions bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
+.PHONY: help build peers disks clients libraries nfpm modules released earlier-releases play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference released-links prove-locks faults soak bench bench-programs pgo bench-growth bench-locks bench-pauses bench-sessions bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -274,6 +274,9 @@ bench-growth: build peers ## what operations cost as keys, waiters, history and 
 
 bench-locks: build peers ## locks on coordd and on etcd, side by side, against what is claimed of them; about 7 minutes
 	$(GO) run ./e2e/bench -locks -duration 5s
+
+bench-pauses: bench-programs ## how long a lock is without a holder when members lose power or freeze, in each language; about 10 minutes (needs root)
+	$(GO) run ./e2e/bench -pauses
 
 bench-sessions: bench-programs ## many sessions on coordd and on etcd: renewals, faults, expiry and the cost of each library; about 30 minutes
 	$(GO) run ./e2e/bench -sessions

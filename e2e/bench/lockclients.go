@@ -132,12 +132,24 @@ func goClient(t *experiment.T, s *system) func(int) {
 			t.Check(mutex.Unlock(t))
 		}
 	}
-	config := must.Get(connection.Configure(s.Endpoints(), connection.Identity{User: user, Password: user}))
-	config.TLS = cluster.TLS()
-	client := must.Get(connection.New(config))
-	t.Cleanup(func() { client.Close() })
-	return func(int) {
-		t.Check(recipes.WithLock(t, client, lockName, func(context.Context, fence.Token) error { return nil }))
+	return withLockClient(lockName)(t, s)
+}
+
+// withLockClient calls recipes.WithLock with a client of package connection, as recipes.Connect returns.
+func withLockClient(name string) lockClient {
+	return func(t *experiment.T, s *system) func(int) {
+		config := must.Get(connection.Configure(s.Endpoints(), connection.Identity{User: user, Password: user}))
+		config.TLS = cluster.TLS()
+		config.DialOptions = append(config.DialOptions, s.dialOptions()...)
+		client := must.Get(connection.New(config))
+		t.Cleanup(func() { client.Close() })
+
+		return func(int) {
+			t.Check(recipes.WithLock(t, client, name, func(context.Context, fence.Token) error {
+				time.Sleep(s.hold)
+				return nil
+			}))
+		}
 	}
 }
 
@@ -165,27 +177,27 @@ func nodeClient(t *experiment.T, s *system) func(int)   { return nodeWorker(t, s
 type worker func(t *experiment.T, s *system, args ...string) (call func(int))
 
 func pythonWorker(t *experiment.T, s *system, args ...string) func(int) {
-	return startWorker(t, append(s.environ(t), "PYTHONPATH=recipes/python"), "python3", "e2e/bench/workers/lock.py", args)
+	return s.startWorker(t, append(s.environ(t), "PYTHONPATH=recipes/python"), "python3", "e2e/bench/workers/lock.py", args)
 }
 
 func nodeWorker(t *experiment.T, s *system, args ...string) func(int) {
-	return startWorker(t, s.environ(t), "node", "e2e/bench/workers/lock.mjs", args)
+	return s.startWorker(t, s.environ(t), "node", "e2e/bench/workers/lock.mjs", args)
 }
 
 // startWorker starts a script that takes and releases a lock for each line of its input, and then prints a line.
-func startWorker(t *experiment.T, variables []string, interpreter, script string, args []string) func(int) {
+func (s *system) startWorker(t *experiment.T, variables []string, interpreter, script string, args []string) func(int) {
 	cmd := exec.CommandContext(t, interpreter, append([]string{script}, args...)...)
 	cmd.Env = append(os.Environ(), variables...)
 	cmd.Stderr = os.Stderr
 	requests := must.Get(cmd.StdinPipe())
 	replies := bufio.NewReader(must.Get(cmd.StdoutPipe()))
-	t.Check(cmd.Start())
+	t.Check(s.startClient(cmd))
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // it may have ended
 		_ = cmd.Wait()
 	})
 	call := func(int) {
-		must.Get(fmt.Fprintln(requests))
+		must.Get(fmt.Fprintln(requests, s.hold.Milliseconds()))
 		must.Get(replies.ReadString('\n'))
 	}
 	call(0) // the interpreter's start must not use up the warm-up

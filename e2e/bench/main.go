@@ -7,7 +7,7 @@
 // With -locks it checks the claims about locks; with -sessions it renews up to 400,000 leases; with
 // -growth it measures how costs grow with keys, waiters, history and users; with -fanout it measures
 // observers and etcd's gRPC proxies with many clients; with -overload it sends up to ten times what a
-// member can answer.
+// member can answer; with -pauses it measures how long a lock is without a holder when members go silent.
 //
 // Both sides sync every acknowledged write to the disk. Measurements alternate between the systems, so
 // that other load on the machine affects both. The output shows medians and their ratios. Only the rows
@@ -52,6 +52,7 @@ func run(t *experiment.T) {
 	flag.TextVar(&b.only, "run", &b.only, "measure only workloads whose names match this regular expression")
 	flag.IntVar(&b.shrink, "shrink", 1, "divide the numbers of keys, leases, calls and observers by this, to try things out")
 	locks := flag.Bool("locks", false, "measure what is claimed of locks instead")
+	pauses := flag.Bool("pauses", false, "measure the pauses of a lock when members lose power or freeze instead; needs root")
 	sessions := flag.Bool("sessions", false, "measure many sessions and their renewals instead")
 	growth := flag.Bool("growth", false, "measure how costs grow instead")
 	fanOut := flag.Bool("fanout", false, "measure many connections and watches, with observers and etcd's gRPC proxies, instead")
@@ -72,7 +73,7 @@ func run(t *experiment.T) {
 	}, plainSetups(b.shrink)...)
 	switch {
 	case *list:
-		for _, r := range slices.Concat(setups, lockSetups(), sessionSetups(b.shrink), fanOutSetups(b.shrink), growthSetups(b.shrink)) {
+		for _, r := range slices.Concat(setups, lockSetups(), pauseSetups(), sessionSetups(b.shrink), fanOutSetups(b.shrink), growthSetups(b.shrink)) {
 			b.done = append(b.done, b.selected(r)...)
 		}
 		setups = nil
@@ -81,6 +82,8 @@ func run(t *experiment.T) {
 		return
 	case *locks:
 		setups = lockSetups()
+	case *pauses:
+		setups = pauseSetups()
 	case *sessions:
 		setups = sessionSetups(b.shrink)
 	case *fanOut:

@@ -22,6 +22,7 @@ const (
 	longest    metric = "longest, ms"
 	failed     metric = "failed, %"
 	took       metric = "took, s"
+	paused     metric = "without a holder, s"
 	slower     metric = "p99 ÷ before"
 	lost       metric = "rate lost, %"
 	received   metric = "received ÷ store, %"
@@ -58,7 +59,7 @@ const (
 )
 
 // metrics defines the order of output.
-var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, late, commits, twoPuts, listed, slower, lost, received, peakMemory, resident, failed, clientCPU,
+var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, paused, late, commits, twoPuts, listed, slower, lost, received, peakMemory, resident, failed, clientCPU,
 	commandCPU, ofRelease,
 	segments, membersCPU, deviceWrites, countedWrites, syncTime, syncRatio,
 	ofPeak, recovered, highWater, elections, leasesLost, sessionsKept, sessionCPU, renewalGap, expiryDelay,

@@ -6,13 +6,16 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os/exec"
 	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
+	"github.com/coordd/coordd/e2e/internal/network"
 	"github.com/coordd/coordd/e2e/internal/wire"
 	"github.com/coordd/coordd/e2e/must"
 )
@@ -23,6 +26,8 @@ type system struct {
 	duration         time.Duration // of one measurement
 	*cluster.Cluster               // nil before a start
 	dialer           wire.Dialer
+	hold             time.Duration // how long WithLock and the workers keep each lock
+	clientHost       *network.Host // where etcd's clients and the workers run; nil: on this machine
 }
 
 // user is the name, password and role of all clients if the cluster has users.
@@ -43,20 +48,41 @@ func (s system) start(t *experiment.T, spec cluster.Spec) *system {
 // fresh returns a measurement on a new cluster without TLS and users.
 func fresh(members int, m measure) measure { return setup{members: members}.fresh(m) }
 
-// addUser creates the user of the clients, who may use the keys of the workloads.
+// addUser creates the user of the clients, and logs in for the lean ones.
 func (s *system) addUser(t *experiment.T) {
 	admin := must.Get(clientv3.New(cluster.Config(s.Endpoints()...)))
 	defer admin.Close()
+	createUser(t, admin)
+	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: must.Get(admin.Authenticate(t, user, user)).Token}
+	for _, m := range s.Members { // with this, each member has applied the login before
+		must.Get(cluster.Login(t, m.ClientURL))
+	}
+}
+
+// createUser creates the user of the clients, who may use the keys of the workloads.
+func createUser(t *experiment.T, admin *clientv3.Client) {
 	must.Get(admin.RoleAdd(t, user))
 	for _, prefix := range []string{"bench/", "/coordd/"} {
 		must.Get(admin.RoleGrantPermission(t, user, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite)))
 	}
 	must.Get(admin.UserAdd(t, user, user))
 	must.Get(admin.UserGrantRole(t, user, user))
-	s.dialer = wire.Dialer{TLS: cluster.TLS(), Token: must.Get(admin.Authenticate(t, user, user)).Token}
-	for _, m := range s.Members { // with this, each member has applied the login before
-		must.Get(cluster.Login(t, m.ClientURL))
+}
+
+// dialOptions returns the options with which a client connects from its host.
+func (s *system) dialOptions() []grpc.DialOption {
+	if s.clientHost == nil {
+		return nil
 	}
+	return []grpc.DialOption{grpc.WithContextDialer(s.clientHost.Dial)}
+}
+
+// startClient starts a process on the host of the clients.
+func (s *system) startClient(cmd *exec.Cmd) error {
+	if s.clientHost == nil {
+		return cmd.Start()
+	}
+	return s.clientHost.Do(cmd.Start)
 }
 
 // only returns the system for clients that call these servers.
@@ -103,6 +129,7 @@ func (s *system) server(i int) *cluster.Member { return s.Members[i%len(s.Member
 // client returns a client, which ends with the experiment.
 func (s *system) client(t *experiment.T) *clientv3.Client {
 	config := cluster.Config(s.Endpoints()...)
+	config.DialOptions = s.dialOptions()
 	if config.Username != "" {
 		config.Username, config.Password = user, user
 	}
@@ -113,7 +140,9 @@ func (s *system) client(t *experiment.T) *clientv3.Client {
 
 // admin returns a client of the first member that may do maintenance. It ends with the experiment.
 func (s *system) admin(t *experiment.T) *clientv3.Client {
-	client := must.Get(clientv3.New(cluster.Config(s.Members[0].ClientURL)))
+	config := cluster.Config(s.Members[0].ClientURL)
+	config.DialOptions = s.dialOptions()
+	client := must.Get(clientv3.New(config))
 	t.Cleanup(func() { client.Close() })
 	return client
 }

@@ -1,10 +1,11 @@
 // Usage: lock.mjs NAME [COUNT]
 //
-// Takes and releases a lock for each line of the input, and then prints a line. With COUNT, it first takes that many other
-// locks, and keeps them.
+// Each line of the input is a number of milliseconds. The script holds a lock for that time, and then prints a line. With
+// COUNT, it first takes that many other locks, and keeps them.
 import { readFileSync } from "node:fs";
 import { argv, env, stdin, stdout } from "node:process";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Client } from "../../../bin/node/index.js"; // of `make bench-programs`
 
@@ -23,7 +24,9 @@ for (let i = 0; i < Number(argv[3] ?? 0); i++) {
   });
 }
 
-for await (const _ of createInterface({ input: stdin })) {
-  await client.lock(argv[2], {}, async () => {});
+for await (const line of createInterface({ input: stdin })) {
+  await client.lock(argv[2], {}, async () => {
+    if (Number(line) > 0) await sleep(Number(line));
+  });
   stdout.write("\n");
 }

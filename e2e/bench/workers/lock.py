@@ -1,13 +1,14 @@
 """Usage: lock.py NAME [COUNT].
 
-Takes and releases a lock for each line of the input, and then prints a line. With COUNT, it first takes that many other
-locks, and keeps them.
+Each line of the input is a number of milliseconds. The script holds a lock for that time, and then prints a line. With
+COUNT, it first takes that many other locks, and keeps them.
 """
 
 import contextlib
 import os
 import ssl
 import sys
+import time
 
 import coordd
 
@@ -20,7 +21,8 @@ with contextlib.ExitStack() as kept:
     for i in range(int(sys.argv[2]) if sys.argv[2:] else 0):
         kept.enter_context(client.lock(f"{sys.argv[1]}-{i}"))
 
-    for _ in sys.stdin:
+    for line in sys.stdin:
         with client.lock(sys.argv[1]):
-            pass
+            if milliseconds := int(line):
+                time.sleep(milliseconds / 1000)
         print(flush=True)
