@@ -4,7 +4,7 @@
 
 # Stages begin in this order, so the long ones come first.
 default_stages=(lint long race machines quick compatibility manual cluster libraries)
-other_stages=(simulation ansible second-day mutants systemd store faults conformance kubernetes databases browser earlier-releases race-rest release)
+other_stages=(simulation ansible second-day mutants systemd store faults conformance kubernetes databases browser earlier-releases race-rest newest-grpc release)
 
 # The directories whose long tests a stage runs. The stage long has all others, and so each new package.
 declare -A directories=(
@@ -53,6 +53,7 @@ declare -A needs=(
   [browser]='make:build make:e2e/browser/node_modules chromium strace'
   [earlier-releases]="$programs $libraries make:earlier-releases"
   [race-rest]="make:peers $host_tools gcc libc6-dev mount strace"
+  [newest-grpc]=''
   [release]="$libraries locales podman rpm runc unzip zip"
 )
 
@@ -114,6 +115,7 @@ run_stage() {
       go test -timeout 5m -tags mutants -run TestEveryMutantFits ./e2e/mutants &&
         make --assume-old=peers mutants
       ;;
+    newest-grpc) .ci/newest-grpc ;;
     systemd) make --keep-going --assume-old=build test-systemd ;;
     earlier-releases)
       git grep -l "^func Test.*$earlier_tests" | sed 's|^|./|; s|/[^/]*$||' | sort -u | test_packages test-long RUN=$earlier_tests
