@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/hedging"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -114,6 +115,9 @@ func (s *Session) renewOnStream(ctx context.Context, request *pb.LeaseKeepAliveR
 	r := &s.renewals
 	if r.stream == nil {
 		r.ctx, r.end = context.WithCancel(s.ctx)
+		if !r.broke { // the first stream
+			r.ctx = hedging.FollowRequests(r.ctx)
+		}
 	}
 	inTime := context.AfterFunc(ctx, r.end)
 	reply, err := s.exchange(request)

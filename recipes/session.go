@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/internal/hedging"
 )
 
 // Bounds and defaults of SessionOptions.
@@ -232,7 +233,7 @@ func baseSession(ctx context.Context, client *clientv3.Client, now func() time.D
 	s.requests, s.reconnected, s.next = make(chan struct{}, maxRequests), make(chan struct{}, 1), make(chan func())
 	s.shared = &sharedWatch{session: s, added: make(chan *ownWatch)}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
-	s.stream.Store(newWatchStream(context.WithoutCancel(ctx), 0))
+	s.stream.Store(newWatchStream(hedging.FollowRequests(context.WithoutCancel(ctx)), 0))
 	return s
 }
 

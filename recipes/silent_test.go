@@ -8,25 +8,35 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/coordtest"
+	"github.com/coordd/coordd/recipes/internal/hedging"
 )
 
-// turnCalls counts the calls that wait for a turn. The first ones reach members that never answer.
+// turnCalls counts the calls that wait for a turn. The first ones reach members that never answer, and the next ones fail.
 type turnCalls struct {
-	silent int32
-	sent   atomic.Int32
+	silent  int32
+	failing int32
+	sent    atomic.Int32
 }
 
 func (c *turnCalls) intercept(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
-	if method == coordv1.Turns_Enter_FullMethodName && c.sent.Add(1) <= c.silent {
+	if method != coordv1.Turns_Enter_FullMethodName {
+		return invoke(ctx, method, request, reply, conn, opts...)
+	}
+
+	switch number := c.sent.Add(1); {
+	case number <= c.silent:
 		<-ctx.Done()
 		return ctx.Err()
+	case number <= c.silent+c.failing:
+		return rpctypes.ErrGRPCLeaderChanged
 	}
 	return invoke(ctx, method, request, reply, conn, opts...)
 }
@@ -78,6 +88,47 @@ func TestWaiterPassesASilentMinority(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The waiter's call is at the dead leader, and its first copy fails in the election.
+func TestWaiterReplacesACopyThatHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, calls := coordtest.Start(t), &turnCalls{silent: 1, failing: 1}
+		holder := <-startLock(t.Context(), openSession(t, server.NewClient(t).Client, 60), recipes.MutexOptions{})
+		waiter := startLock(t.Context(), calls.session(t, server, 3), recipes.MutexOptions{})
+		if err := holder.Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		time.Sleep(1500 * time.Millisecond) // half of the try
+		if len(waiter) == 0 || <-waiter == nil {
+			t.Errorf("after %d calls, the waiter has not got the free lock", calls.sent.Load())
+		}
+	})
+}
+
+// A session that opens while a member is silent must not wait for that member's streams.
+func TestFirstStreamsOfASessionFollowItsRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var following, others atomic.Int32
+		config := coordtest.Start(t).NewLine().Config()
+		config.DialOptions = append(config.DialOptions, grpc.WithChainStreamInterceptor(func(
+			ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
+			if hedging.FollowsRequests(ctx) {
+				following.Add(1)
+			} else {
+				others.Add(1)
+			}
+			return open(ctx, desc, conn, method, opts...)
+		}))
+
+		// The stream that watches holds is opened again in the same way after each failure, so it must not follow.
+		<-startLock(t.Context(), openSession(t, dial(t, config), 60), recipes.MutexOptions{})
+		if following.Load() != 2 || others.Load() != 1 {
+			t.Errorf("%d streams follow the requests and %d do not, want 2 and 1", following.Load(), others.Load())
+		}
+	})
 }
 
 func TestTurnDoesNotPassAHolderInEtcdsLayout(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -230,12 +231,12 @@ func (w *waiter) awaitTurn(ctx context.Context) *pb.ResponseHeader {
 	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), w.session.requestTimeout())
 	defer cancel()
 
-	copiesLeft := min(endpointsOf(w.session.client)/2, maxTurnCopies)
-	another := func() bool {
-		copiesLeft--
-		return copiesLeft >= 0
-	}
+	var waiting atomic.Int32 // a call that has failed, as during an election, makes room for another one
+	maxCopies := min(endpointsOf(w.session.client)/2, maxTurnCopies)
+	another := func() bool { return int(waiting.Load()) <= maxCopies }
 	told, _ := hedgeIf(ctx, w.session, another, func(ctx context.Context, _ bool) (reply, error) { // the caller reads after an error
+		waiting.Add(1)
+		defer waiting.Add(-1)
 		return w.untilTurn(ctx, transaction{when: []clientv3.Cmp{w.guard()}})
 	})
 	return told.turn

@@ -91,7 +91,7 @@ var locks = []mutant{
 	mutate("locks/turn-at-frozen-member", "a free lock stays unused while its waiter's call is at a frozen member",
 		test{unitTest, "./recipes/internal/seeded", "TestWaiterLeavesAFrozenMember"},
 		edit{"recipes/wait.go", `clientv3.WithRequireLeader(ctx), w.session.requestTimeout())`, `ctx, time.Minute)`},
-		edit{"recipes/wait.go", `return copiesLeft >= 0`, `return false`}),
+		edit{"recipes/wait.go", `<= maxCopies }`, `< -maxCopies }`}),
 	mutate("locks/hint-grants", "a lock in both layouts is granted at its turn in one of its queues",
 		test{unitTest, "./recipes", "TestTurnDoesNotPassAHolderInEtcdsLayout"},
 		edit{"recipes/wait.go", `case w.hasTurns():`, `case w.hasTurns(), w.usesTurnAsHint(ahead):`}),

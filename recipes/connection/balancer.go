@@ -26,7 +26,7 @@ import (
 //   - A request goes to the first member. A hedged copy goes to the first one that owes no answer to that request.
 //   - A member that fails a request moves to the end.
 //   - Streams go to all members in turn. The end of a stream does not tell whether its member has failed, and a caller
-//     that opens a new one relies on reaching another member.
+//     that opens a new one relies on reaching another member. Only the first streams of a session follow its requests.
 //
 // The balancer only chooses members. It never sends or repeats a request.
 
@@ -101,7 +101,7 @@ type picker struct {
 
 func (p *picker) Pick(call balancer.PickInfo) (balancer.PickResult, error) {
 	if call.Ctx.Value(streamKey{}) != nil {
-		return p.roundRobin.Pick(call)
+		return p.pickForStream(call)
 	}
 
 	address, done := hedging.Choose(call.Ctx, p.order.sorted(maps.Keys(p.connected)))
@@ -113,6 +113,14 @@ func (p *picker) Pick(call balancer.PickInfo) (balancer.PickResult, error) {
 		}
 	}
 	return result, err
+}
+
+func (p *picker) pickForStream(call balancer.PickInfo) (balancer.PickResult, error) {
+	if !hedging.FollowsRequests(call.Ctx) {
+		return p.roundRobin.Pick(call)
+	}
+	first := p.order.sorted(maps.Keys(p.connected))[0]
+	return p.connected[first].Pick(call)
 }
 
 // isServed reports whether a request has ended as it would at any healthy member. A canceled request has not: that is

@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/connection"
+	"github.com/coordd/coordd/recipes/internal/hedging"
 )
 
 // countingMember is a member that counts its calls, and that a test can make ill.
@@ -214,23 +215,35 @@ func TestClientReturnsToMembersThatHaveFailed(t *testing.T) {
 	})
 }
 
+// openStreams opens as many streams as there are members, and returns the members that they reach.
+func (c *cluster) openStreams(ctx context.Context) []*countingMember {
+	return c.calledBy(func() {
+		for range c.members {
+			stream, err := pb.NewWatchClient(c.client.ActiveConnection()).Watch(ctx)
+			if err != nil {
+				c.Fatal(err)
+			}
+			if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
+				c.Fatal(err)
+			}
+		}
+	})
+}
+
 // A watch that finds its member behind opens a new stream to get away from it.
 func TestStreamsGoToAllMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
-		called := c.calledBy(func() {
-			for range c.members {
-				stream, err := pb.NewWatchClient(c.client.ActiveConnection()).Watch(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
-				if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
-					t.Fatal(err)
-				}
-			}
-		})
-		if len(called) != 3 {
+		if called := newCluster(t, 3).openStreams(t.Context()); len(called) != 3 {
 			t.Errorf("three streams have reached %d members, want all", len(called))
+		}
+	})
+}
+
+func TestStreamsCanFollowRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		if called := c.openStreams(hedging.FollowRequests(t.Context())); len(called) != 1 || called[0] != c.serving() {
+			t.Errorf("the streams have reached %d members, want only the one that serves the requests", len(called))
 		}
 	})
 }
