@@ -162,6 +162,7 @@ func (s *Session) exchange(request *pb.LeaseKeepAliveRequest) (_ *pb.LeaseKeepAl
 		return nil, err
 	}
 	s.onCoordd.Store(len(header.Get(coordv1.ServerHeader)) > 0 || s.client.ActiveConnection() == nil)
+	s.storeKnown.Store(true)
 	return r.stream.Recv()
 }
 

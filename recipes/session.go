@@ -136,6 +136,8 @@ type Session struct {
 	// revision at once, and reports turns. On etcd such a watch waits until the store catches it up, up to 100 ms. So there a
 	// watch starts at the present, and a read follows it. That works on coordd too.
 	onCoordd atomic.Bool
+	// storeKnown says that such a header has arrived.
+	storeKnown atomic.Bool
 	// settled is a revision that the store had a while ago, so every healthy member has it too: see listen.
 	settled atomic.Int64
 	// deadline is the end of validity, on the clock now. It is written under mu and read without it.

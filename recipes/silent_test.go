@@ -107,6 +107,30 @@ func TestWaiterReplacesACopyThatHasFailed(t *testing.T) {
 	})
 }
 
+func TestNewSessionWaitsWithoutItsStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := coordtest.Start(t)
+		holder := <-startLock(t.Context(), openSession(t, server.NewClient(t).Client, 60), recipes.MutexOptions{})
+		config := server.NewLine().Config()
+		config.Endpoints = append(config.Endpoints, "http://member1:2379")
+		config.DialOptions = append(config.DialOptions, grpc.WithChainStreamInterceptor(func(
+			ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, _ string, _ grpc.Streamer, _ ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
+			<-ctx.Done() // the streams reach a silent member
+			return nil, ctx.Err()
+		}))
+		waiter := startLock(t.Context(), openSession(t, dial(t, config), recipes.DefaultTTLSeconds), recipes.MutexOptions{})
+
+		if err := holder.Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(100 * time.Millisecond)
+		if len(waiter) == 0 || <-waiter == nil {
+			t.Error("the waiter has not got the free lock")
+		}
+	})
+}
+
 // A session that opens while a member is silent must not wait for that member's streams.
 func TestFirstStreamsOfASessionFollowItsRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -213,8 +213,11 @@ func (w *waiter) hasTurns() bool {
 	return plain && w.session.reportsTurns()
 }
 
-// reportsTurns reports whether the session can call coord.v1.Turns.
-func (s *Session) reportsTurns() bool { return s.onCoordd.Load() && s.isDirect() }
+// reportsTurns reports whether the session should call coord.v1.Turns. A new session that can hedge the call tries it before
+// it knows the store, because its watch could be at a silent member. etcd refuses the call, and nothing else happens.
+func (s *Session) reportsTurns() bool {
+	return s.isDirect() && (s.onCoordd.Load() || (!s.storeKnown.Load() && s.hasSeveralEndpoints()))
+}
 
 // usesTurnAsHint reports whether a lock in both layouts should wait for its turn in the queue of recipes, because that
 // wait can be hedged and a watch cannot. The turn grants nothing: a key in etcd's queue may still be ahead.
