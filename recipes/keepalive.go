@@ -161,8 +161,12 @@ func (s *Session) exchange(request *pb.LeaseKeepAliveRequest) (_ *pb.LeaseKeepAl
 	if err != nil {
 		return nil, err
 	}
-	s.onCoordd.Store(len(header.Get(coordv1.ServerHeader)) > 0 || s.client.ActiveConnection() == nil)
-	s.storeKnown.Store(true)
+
+	// A stream that has ended without a reply has no header, and says nothing about the store.
+	if isOwn := s.client.ActiveConnection() == nil; isOwn || header != nil {
+		s.onCoordd.Store(isOwn || len(header.Get(coordv1.ServerHeader)) > 0)
+		s.storeKnown.Store(true)
+	}
 	return r.stream.Recv()
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
@@ -107,7 +108,25 @@ func TestWaiterReplacesACopyThatHasFailed(t *testing.T) {
 	})
 }
 
-func TestNewSessionWaitsWithoutItsStreams(t *testing.T) {
+// unansweredStream is a stream whose member never answers. Like one of gRPC, it then has no header.
+type unansweredStream struct {
+	grpc.ClientStream // nil: no other method is called
+	ctx               context.Context
+}
+
+func (unansweredStream) SendMsg(any) error { return nil }
+
+func (s unansweredStream) RecvMsg(any) error {
+	<-s.ctx.Done()
+	return s.ctx.Err()
+}
+
+func (s unansweredStream) Header() (metadata.MD, error) {
+	<-s.ctx.Done()
+	return nil, nil
+}
+
+func TestSessionWaitsWithoutItsStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := coordtest.Start(t)
 		holder := <-startLock(t.Context(), openSession(t, server.NewClient(t).Client, 60), recipes.MutexOptions{})
@@ -116,10 +135,11 @@ func TestNewSessionWaitsWithoutItsStreams(t *testing.T) {
 		config.DialOptions = append(config.DialOptions, grpc.WithChainStreamInterceptor(func(
 			ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, _ string, _ grpc.Streamer, _ ...grpc.CallOption,
 		) (grpc.ClientStream, error) {
-			<-ctx.Done() // the streams reach a silent member
-			return nil, ctx.Err()
+			return unansweredStream{ctx: ctx}, nil
 		}))
-		waiter := startLock(t.Context(), openSession(t, dial(t, config), recipes.DefaultTTLSeconds), recipes.MutexOptions{})
+		session := openSession(t, dial(t, config), recipes.DefaultTTLSeconds)
+		time.Sleep(time.Second) // a copy overtakes the first renewal
+		waiter := startLock(t.Context(), session, recipes.MutexOptions{})
 
 		if err := holder.Unlock(t.Context()); err != nil {
 			t.Fatal(err)
