@@ -160,6 +160,38 @@ func TestCallsWithOneTokenQueueInTheProcess(t *testing.T) {
 	}
 }
 
+// A program that sets a lock timeout expects its calls to fail together, and not after one timeout each.
+func TestQueuedCallsDoNotFailOneByOne(t *testing.T) {
+	const calls = 5
+	db := prepared(t, openPostgres(t))
+	blocker := must.Get(db.BeginTx(t.Context(), nil))
+	testenv.Must(t, db.guard(lock).Admit(t.Context(), blocker, exclusive(5)))
+
+	var running sync.WaitGroup
+	impatient := db.with(t, "lock_timeout=1s")
+	t.Cleanup(running.Wait)
+	for range calls {
+		running.Go(func() {
+			for t.Context().Err() == nil {
+				_ = impatient.guard(lock).Advance(t.Context(), exclusive(5)) // it times out
+			}
+		})
+	}
+	harness.Await(t, "the calls wait for the timeout one by one", func() bool { return db.waiters(t) >= calls-1 })
+}
+
+func TestDoSkipsClosedConnections(t *testing.T) {
+	onEachMySQL(t, func(t *testing.T, db database) {
+		pool := db.with(t, "checkConnLiveness=false")
+		id := pool.number(t, "SELECT CONNECTION_ID()")
+		db.exec(t, fmt.Sprint("KILL ", id))
+		harness.Await(t, "the connection stays open", func() bool {
+			return db.number(t, fmt.Sprint("SELECT COUNT(*) FROM information_schema.processlist WHERE id = ", id)) == 0
+		})
+		testenv.Must(t, fencedWrite(t.Context(), pool.guard(lock), exclusive(5)))
+	})
+}
+
 func TestDoReportsAStaleTokenAfterAnImplicitCommit(t *testing.T) {
 	onEachMySQL(t, func(t *testing.T, db database) {
 		rebuild := func(token fence.Token, meanwhile func()) error {

@@ -15,6 +15,14 @@ type call struct {
 	guard *Guard
 	token fence.Token
 	turn  turn
+
+	write      func(*sql.Tx) error // the caller's function
+	hasWritten bool                // write was called, so the call must not start again
+}
+
+func (c *call) callWrite(tx *sql.Tx) error {
+	c.hasWritten = true
+	return c.write(tx)
 }
 
 // beginner is a *sql.DB or a *sql.Conn.
@@ -23,7 +31,7 @@ type beginner interface {
 }
 
 // run admits the token, calls write, and commits, all in one transaction.
-func (c call) run(ctx context.Context, db beginner, options *sql.TxOptions, write func(*sql.Tx) error) (err error) {
+func (c *call) run(ctx context.Context, db beginner, options *sql.TxOptions, write func(*sql.Tx) error) (err error) {
 	tx, err := db.BeginTx(ctx, options)
 	if err != nil {
 		return fmt.Errorf("fencesql: begin: %w", err)
@@ -46,16 +54,12 @@ func (c call) run(ctx context.Context, db beginner, options *sql.TxOptions, writ
 	return nil
 }
 
-// runAndRetry is run for PostgreSQL. Under REPEATABLE READ and SERIALIZABLE, the check fails if another fenced transaction
+// runPostgres is for SQLite too. Under REPEATABLE READ and SERIALIZABLE, the check fails if another fenced transaction
 // commits while this one waits for the row. Each retry follows such a commit, so the loop needs no pause.
-func (c call) runAndRetry(ctx context.Context, write func(*sql.Tx) error) error {
+func (c *call) runPostgres(ctx context.Context) error {
 	for attempt := 1; ; attempt++ {
-		admitted := false
-		err := c.run(ctx, c.guard.db, nil, func(tx *sql.Tx) error {
-			admitted = true
-			return write(tx)
-		})
-		if admitted || !isSerializationFailure(err) {
+		err := c.run(ctx, c.guard.db, nil, c.callWrite)
+		if c.hasWritten || !isSerializationFailure(err) {
 			return err
 		}
 
@@ -78,9 +82,19 @@ func isSerializationFailure(err error) bool {
 
 func writeNothing(*sql.Tx) error { return nil }
 
-// runAndCheckAgain is run for MySQL and MariaDB, where a statement of write may commit implicitly. While the transaction
+// runMySQL is for MariaDB too. Like sql.DB.BeginTx, it skips pooled connections that the server has closed.
+func (c *call) runMySQL(ctx context.Context) error {
+	for pooled := c.guard.db.Stats().OpenConnections; ; pooled-- {
+		err := c.runAndCheckAgain(ctx)
+		if c.hasWritten || pooled == 0 || !errors.Is(err, driver.ErrBadConn) {
+			return err
+		}
+	}
+}
+
+// runAndCheckAgain repeats the check before it commits, because write may have committed implicitly. While the transaction
 // lasts, it holds the row and a second check passes. So if the token is stale by then, the transaction has ended early.
-func (c call) runAndCheckAgain(ctx context.Context, write func(*sql.Tx) error) error {
+func (c *call) runAndCheckAgain(ctx context.Context) error {
 	conn, err := c.guard.db.Conn(ctx)
 	if err != nil {
 		return fmt.Errorf("fencesql: begin: %w", err)
@@ -88,7 +102,7 @@ func (c call) runAndCheckAgain(ctx context.Context, write func(*sql.Tx) error) e
 	defer conn.Close()
 
 	return c.run(ctx, conn, nil, func(tx *sql.Tx) error {
-		if err := write(tx); err != nil {
+		if err := c.callWrite(tx); err != nil {
 			return err
 		}
 		if !acceptsStatements(conn) {

@@ -75,11 +75,18 @@ func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error
 	}
 	defer turn.end()
 
-	c := call{guard: g, token: t, turn: turn}
+	c := &call{guard: g, token: t, turn: turn, write: write}
 	if g.dialect.commitsImplicitly {
-		return c.runAndCheckAgain(ctx, write)
+		err = c.runMySQL(ctx)
+	} else {
+		err = c.runPostgres(ctx)
 	}
-	return c.runAndRetry(ctx, write)
+
+	// The queued calls would probably fail in the same way. They must not sit through the same timeout one after another.
+	if err != nil && !c.hasWritten && ctx.Err() == nil {
+		turn.releaseAll()
+	}
+	return err
 }
 
 // Admit raises the mark to t as part of tx, at any isolation level. Make it the first statement of tx: in MySQL and

@@ -31,13 +31,16 @@ type queueKey struct {
 	token fence.Token
 }
 
+// queue is guarded by queues.mu.
 type queue struct {
-	taken chan struct{} // has an element while a call has the turn
-	calls int           // that have the turn or wait for it; guarded by queues.mu
+	taken    chan struct{} // has an element while a call has the turn; needs no lock
+	released chan struct{} // closing it lets all waiting calls proceed; it is then replaced
+	calls    int           // that have the turn or wait for it
 }
 
 // turn keeps the later calls of a queue waiting.
 type turn struct {
+	queue   *queue
 	release func() // lets the next call proceed; may be called repeatedly
 	limit   *time.Timer
 }
@@ -45,20 +48,22 @@ type turn struct {
 // awaitTurn waits until the earlier calls with the same database and token have had their turns, or until ctx ends.
 func awaitTurn(ctx context.Context, db *sql.DB, t fence.Token) (turn, error) {
 	key := queueKey{db, t}
-	q := joinQueue(key)
+	q, released := joinQueue(key)
 
+	release := func() {}
 	select {
 	case q.taken <- struct{}{}:
+		release = sync.OnceFunc(func() {
+			<-q.taken
+			leaveQueue(key)
+		})
+	case <-released:
+		leaveQueue(key)
 	case <-ctx.Done():
 		leaveQueue(key)
 		return turn{}, ctx.Err()
 	}
-
-	release := sync.OnceFunc(func() {
-		<-q.taken
-		leaveQueue(key)
-	})
-	return turn{release: release, limit: time.AfterFunc(maxTurn, release)}, nil
+	return turn{queue: q, release: release, limit: time.AfterFunc(maxTurn, release)}, nil
 }
 
 // withoutLimit keeps the turn for as long as f waits for the row, so that only one call of the queue waits there.
@@ -68,22 +73,31 @@ func (t turn) withoutLimit(f func() error) error {
 	return f()
 }
 
+// releaseAll lets all calls that are waiting now proceed together.
+func (t turn) releaseAll() {
+	queues.mu.Lock()
+	defer queues.mu.Unlock()
+
+	close(t.queue.released)
+	t.queue.released = make(chan struct{})
+}
+
 func (t turn) end() {
 	t.limit.Stop()
 	t.release()
 }
 
-func joinQueue(key queueKey) *queue {
+func joinQueue(key queueKey) (q *queue, released <-chan struct{}) {
 	queues.mu.Lock()
 	defer queues.mu.Unlock()
 
-	q := queues.byKey[key]
+	q = queues.byKey[key]
 	if q == nil {
-		q = &queue{taken: make(chan struct{}, 1)}
+		q = &queue{taken: make(chan struct{}, 1), released: make(chan struct{})}
 		queues.byKey[key] = q
 	}
 	q.calls++
-	return q
+	return q, q.released
 }
 
 func leaveQueue(key queueKey) {
