@@ -142,7 +142,7 @@ func inDatabase(db database, token fence.Token, verb, amount string, lines *bufi
 			return tx.QueryRow("SELECT COALESCE(MAX(amount), 0) FROM balances").Scan(&balance)
 		}
 
-		_, err := tx.Exec(db.numbered("INSERT INTO balances (amount, token) VALUES (?, ?)"), amount, token.String())
+		_, err := tx.Exec(db.numbered("INSERT INTO balances (amount, token, number) VALUES (?, ?, 0)"), amount, token.String())
 		if err != nil || verb != "pause" {
 			return err
 		}

@@ -18,6 +18,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -80,11 +81,13 @@ func startReplicas(t *testing.T, program string, db database, n int) (replicas [
 	return replicas
 }
 
-// callHTTP returns the status and the body of the response, as in "200 17".
+// callHTTP returns the status and the body of the response, as in "200 17". In all calls of these tests, the amount is also
+// the request number.
 func callHTTP(method, url, secret string, token fence.Token, body string) string {
 	request := must.Get(http.NewRequest(method, url, strings.NewReader(body)))
 	request.Header.Set("Authorization", "Bearer "+secret)
 	request.Header.Set(fencehttp.Header, token.String())
+	request.Header.Set("Request-Number", body)
 
 	response := must.Get(http.DefaultClient.Do(request))
 	defer response.Body.Close()
@@ -108,26 +111,38 @@ func (r replica) getBalance(ctx context.Context) (int64, error) {
 	return balance.GetValue(), err
 }
 
+// setBalanceRequest encodes the message by hand, because its generated code is internal to the example.
+func setBalanceRequest(number, amount int64) *emptypb.Empty {
+	var fields []byte
+	fields = protowire.AppendVarint(protowire.AppendTag(fields, 1, protowire.VarintType), uint64(number))
+	fields = protowire.AppendVarint(protowire.AppendTag(fields, 2, protowire.VarintType), uint64(amount))
+
+	message := &emptypb.Empty{}
+	message.ProtoReflect().SetUnknown(fields)
+	return message
+}
+
 func (r replica) setBalance(ctx context.Context, amount int64) error {
-	return r.grpc.Invoke(ctx, "/account.Account/SetBalance", wrapperspb.Int64(amount), &emptypb.Empty{})
+	return r.grpc.Invoke(ctx, "/account.Account/SetBalance", setBalanceRequest(amount, amount), &emptypb.Empty{})
 }
 
 // openStream returns a function that sets a balance over one stream, and waits for the answer.
 func (r replica) openStream(ctx context.Context) func(amount int64) error {
 	stream := must.Get(r.grpc.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/account.Account/SetBalances"))
 	return func(amount int64) error {
-		_ = stream.SendMsg(wrapperspb.Int64(amount)) // RecvMsg has the error
-		return stream.RecvMsg(&wrapperspb.Int64Value{})
+		_ = stream.SendMsg(setBalanceRequest(amount, amount)) // RecvMsg has the error
+		return stream.RecvMsg(&emptypb.Empty{})
 	}
 }
 
 func TestService(t *testing.T) {
 	program := buildAccount(t)
 	for name, test := range map[string]func(*testing.T, []replica){
-		"a read fences all replicas":      testReadFencesAllReplicas,
-		"a stream is fenced while open":   testOpenStreamIsFenced,
-		"a stranger locks nobody out":     testStrangerLocksNobodyOut,
-		"health checks need no arguments": testHealthChecks,
+		"a read fences all replicas":        testReadFencesAllReplicas,
+		"a stream is fenced while open":     testOpenStreamIsFenced,
+		"a late request overwrites nothing": testLateRequest,
+		"a stranger locks nobody out":       testStrangerLocksNobodyOut,
+		"health checks need no token":       testHealthChecks,
 	} {
 		t.Run(name, func(t *testing.T) {
 			onEachServer(t, func(t *testing.T, db database) { test(t, startReplicas(t, program, withBalances(t, db), 3)) })
@@ -162,6 +177,29 @@ func testOpenStreamIsFenced(t *testing.T, replicas []replica) {
 		t.Errorf("the former holder's next message gets %v", err)
 	}
 	replicas[2].wantHTTP(t, "200 100", "GET", accountToken(6), "")
+}
+
+// The first write was delayed at replica 0, and the holder has retried it at replica 1.
+func testLateRequest(t *testing.T, replicas []replica) {
+	token := accountToken(5)
+	for _, amount := range []string{"10", "10", "20"} {
+		replicas[1].wantHTTP(t, "200", "PUT", token, amount)
+	}
+
+	if got := callHTTP("PUT", replicas[0].url, accountSecret, token, "10"); !strings.HasPrefix(got, "409 ") {
+		t.Errorf("the late PUT gets %q", got)
+	}
+	ctx := grpcContext(t, accountSecret, token)
+	reused := replicas[0].grpc.Invoke(ctx, "/account.Account/SetBalance", setBalanceRequest(20, 21), &emptypb.Empty{})
+	for _, err := range []error{replicas[0].setBalance(ctx, 10), replicas[0].openStream(ctx)(10), reused} {
+		if status.Code(err) != codes.Aborted {
+			t.Errorf("a call out of order gets %v", err)
+		}
+	}
+	replicas[2].wantHTTP(t, "200 20", "GET", token, "")
+
+	replicas[2].wantHTTP(t, "200", "PUT", accountToken(6), "1") // the next holder counts from 1
+	replicas[0].wantHTTP(t, "200 1", "GET", accountToken(6), "")
 }
 
 func testStrangerLocksNobodyOut(t *testing.T, replicas []replica) {

@@ -9,12 +9,12 @@ const isMySQL = "MYSQL_SOCKET" in process.env;
 const statements = isMySQL
   ? {
       fence: "CALL coordd_fence('/coordd/locks/account', ?)",
-      write: "INSERT INTO balances (amount, token) VALUES (?, ?)",
+      write: "INSERT INTO balances (amount, token, number) VALUES (?, ?, 0)",
       idleTimeout: "SET wait_timeout = 1",
     }
   : {
       fence: "SELECT coordd_fence('/coordd/locks/account', $1)",
-      write: "INSERT INTO balances (amount, token) VALUES ($1, $2)",
+      write: "INSERT INTO balances (amount, token, number) VALUES ($1, $2, 0)",
       idleTimeout: "SET idle_in_transaction_session_timeout = '1s'",
     };
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
@@ -57,7 +57,7 @@ async function inDatabase(token, verb, amount) {
 }
 
 async function throughReplica(token, url, verb, amount) {
-  const headers = { Authorization: "Bearer example", "Fencing-Token": token };
+  const headers = { Authorization: "Bearer example", "Fencing-Token": token, "Request-Number": amount };
   const response = await fetch(url, verb === "read" ? { headers } : { headers, method: "PUT", body: amount });
   return response.ok ? `200 ${await response.text()}`.trim() : String(response.status);
 }

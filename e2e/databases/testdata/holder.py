@@ -11,7 +11,7 @@ import pymysql
 
 MYSQL = "MYSQL_SOCKET" in os.environ
 READ = "SELECT COALESCE(MAX(amount), 0) FROM balances"
-WRITE = "INSERT INTO balances (amount, token) VALUES (%s, %s)"
+WRITE = "INSERT INTO balances (amount, token, number) VALUES (%s, %s, 0)"
 IDLE_TIMEOUT = "SET wait_timeout = 1" if MYSQL else "SET idle_in_transaction_session_timeout = '1s'"
 
 
@@ -45,7 +45,7 @@ def in_database(token, verb, amount):
 
 
 def through_replica(token, url, verb, amount):
-    headers = {"Authorization": "Bearer example", "Fencing-Token": token}
+    headers = {"Authorization": "Bearer example", "Fencing-Token": token, "Request-Number": amount}
     method, body = ("GET", None) if verb == "read" else ("PUT", amount.encode())
     try:
         with urllib.request.urlopen(urllib.request.Request(url, body, headers, method=method)) as response:

@@ -22,10 +22,19 @@ const lock = "/coordd/locks/account"
 // new holder may have to wait for.
 const databaseTimeout = 15 * time.Second
 
+// errOutOfOrder refuses a write that its own holder has overtaken.
+var errOutOfOrder = errors.New("the request number must be positive, and higher than that of this holder's last write")
+
+// write is a request to set the balance.
+type write struct {
+	number int64 // rises with each write of one holder; a retry repeats it
+	amount int64
+}
+
 // account is the balance in the database. The errors of its methods are safe to send to callers.
 type account struct {
 	db     *sql.DB
-	insert string // adds a balance and its token, with the placeholders of the driver
+	insert string // adds a write and its token, with the placeholders of the driver
 
 	stored *fencesql.Guard // the mark in the database, which all replicas share
 	guard  *fence.Guard    // the mark that this replica has seen, for the middleware
@@ -40,9 +49,9 @@ func openAccount(driver, dataSource string) (*account, error) {
 
 	a := &account{db: db}
 	if driver == "mysql" {
-		a.stored, a.insert = fencesql.NewMySQL(db, lock), `INSERT INTO balances (amount, token) VALUES (?, ?)`
+		a.stored, a.insert = fencesql.NewMySQL(db, lock), `INSERT INTO balances (amount, token, number) VALUES (?, ?, ?)`
 	} else {
-		a.stored, a.insert = fencesql.New(db, lock), `INSERT INTO balances (amount, token) VALUES ($1, $2)`
+		a.stored, a.insert = fencesql.New(db, lock), `INSERT INTO balances (amount, token, number) VALUES ($1, $2, $3)`
 	}
 	a.guard = fence.NewConfirmedGuard(a.advance, lock)
 	return a, nil
@@ -71,22 +80,51 @@ func (a *account) balance(ctx context.Context) (amount int64, err error) {
 
 // setBalance stores a balance with the token that the middleware has put into ctx. It checks that token again in the
 // transaction, because another replica may have admitted a new holder.
-func (a *account) setBalance(ctx context.Context, amount int64) error {
+func (a *account) setBalance(ctx context.Context, w write) error {
 	ctx, cancel := context.WithTimeout(ctx, databaseTimeout)
 	defer cancel()
 
 	token, _ := fence.FromContext(ctx) // Do refuses the zero token
 	return publicError(a.stored.Do(ctx, token, func(tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, a.insert, amount, token.String())
+		// A token orders holders, but not the requests of one holder. A request that has timed out at a frozen replica can
+		// get here after its retry, and after later writes.
+		last, err := lastWriteOf(ctx, tx, token)
+		switch {
+		case err != nil:
+			return err
+		case w.number < 1:
+			return errOutOfOrder
+		case w == last:
+			return nil // a retry of a write that is already stored
+		case w.number <= last.number:
+			return errOutOfOrder
+		}
+
+		_, err = tx.ExecContext(ctx, a.insert, w.amount, token.String(), w.number)
 		return err
 	}))
+}
+
+// lastWriteOf returns the latest write if it was made with token, and the zero write otherwise.
+func lastWriteOf(ctx context.Context, tx *sql.Tx, token fence.Token) (write, error) {
+	var last write
+	var writer string
+	err := tx.QueryRowContext(ctx, `SELECT number, amount, token FROM balances ORDER BY id DESC LIMIT 1`).Scan(&last.number, &last.amount, &writer)
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return write{}, err
+	}
+
+	if writer != token.String() {
+		return write{}, nil
+	}
+	return last, nil
 }
 
 // publicError returns what a caller may learn of err. An error of the database can name its host and user, so it goes to
 // the log. The caller gets fence.ErrTryAgain, which becomes 503 in HTTP and UNAVAILABLE in gRPC.
 func publicError(err error) error {
 	switch {
-	case err == nil, errors.Is(err, fence.ErrIncomparable):
+	case err == nil, errors.Is(err, fence.ErrIncomparable), errors.Is(err, errOutOfOrder):
 		return err
 	case errors.Is(err, fence.ErrStale):
 		return fence.ErrStale // without the new holder's token, which err contains

@@ -71,8 +71,11 @@ func (s accountServer) GetBalance(ctx context.Context, _ *emptypb.Empty) (*wrapp
 	return wrapperspb.Int64(amount), nil
 }
 
-func (s accountServer) SetBalance(ctx context.Context, amount *wrapperspb.Int64Value) (*emptypb.Empty, error) {
-	if err := s.account.setBalance(ctx, amount.GetValue()); err != nil {
+func (s accountServer) SetBalance(ctx context.Context, request *accountpb.SetBalanceRequest) (*emptypb.Empty, error) {
+	switch err := s.account.setBalance(ctx, write{number: request.GetNumber(), amount: request.GetAmount()}); {
+	case errors.Is(err, errOutOfOrder):
+		return nil, status.Error(codes.Aborted, err.Error())
+	case err != nil:
 		return nil, fencegrpc.Error(err)
 	}
 	return &emptypb.Empty{}, nil
@@ -82,7 +85,7 @@ func (s accountServer) SetBalance(ctx context.Context, amount *wrapperspb.Int64V
 // outlive its holder's lock.
 func (s accountServer) SetBalances(stream accountpb.Account_SetBalancesServer) error {
 	for {
-		amount, err := stream.Recv()
+		request, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -90,10 +93,11 @@ func (s accountServer) SetBalances(stream accountpb.Account_SetBalancesServer) e
 			return err
 		}
 
-		if err := s.account.setBalance(stream.Context(), amount.GetValue()); err != nil {
-			return fencegrpc.Error(err)
+		response, err := s.SetBalance(stream.Context(), request)
+		if err != nil {
+			return err
 		}
-		if err := stream.Send(amount); err != nil {
+		if err := stream.Send(response); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -49,13 +50,21 @@ func (a *account) getBalance(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a *account) putBalance(w http.ResponseWriter, r *http.Request) {
+	number, err := strconv.ParseInt(r.Header.Get("Request-Number"), 10, 64)
+	if err != nil {
+		http.Error(w, "the header Request-Number must be an integer", http.StatusBadRequest)
+		return
+	}
 	amount, err := readAmount(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 	if err != nil {
 		http.Error(w, "the body must be an integer", http.StatusBadRequest)
 		return
 	}
 
-	if err := a.setBalance(r.Context(), amount); err != nil {
+	switch err := a.setBalance(r.Context(), write{number: number, amount: amount}); {
+	case errors.Is(err, errOutOfOrder):
+		http.Error(w, err.Error(), http.StatusConflict)
+	case err != nil:
 		http.Error(w, err.Error(), fencehttp.Status(err))
 	}
 }

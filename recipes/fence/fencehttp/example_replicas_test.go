@@ -13,7 +13,8 @@ import (
 )
 
 // A service keeps a report in PostgreSQL, and may run in any number of replicas. It needs a database driver, and
-// authentication in front. recipes/examples/account is a complete service of this kind.
+// authentication in front. recipes/examples/account is a complete service of this kind, which also keeps the writes of one
+// holder in order.
 func Example_replicas() {
 	const lock = "/coordd/locks/report"
 	db, err := sql.Open("pgx", "dbname=reports")

@@ -35,9 +35,9 @@ type AccountClient interface {
 	// GetBalance returns the current balance.
 	GetBalance(ctx context.Context, in *emptypb.Empty, opts ...grpc.CallOption) (*wrapperspb.Int64Value, error)
 	// SetBalance stores a new balance.
-	SetBalance(ctx context.Context, in *wrapperspb.Int64Value, opts ...grpc.CallOption) (*emptypb.Empty, error)
-	// SetBalances stores each balance that it receives, and sends it back once it is committed.
-	SetBalances(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[wrapperspb.Int64Value, wrapperspb.Int64Value], error)
+	SetBalance(ctx context.Context, in *SetBalanceRequest, opts ...grpc.CallOption) (*emptypb.Empty, error)
+	// SetBalances stores each balance that it receives, and answers each once it is committed.
+	SetBalances(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SetBalanceRequest, emptypb.Empty], error)
 }
 
 type accountClient struct {
@@ -58,7 +58,7 @@ func (c *accountClient) GetBalance(ctx context.Context, in *emptypb.Empty, opts 
 	return out, nil
 }
 
-func (c *accountClient) SetBalance(ctx context.Context, in *wrapperspb.Int64Value, opts ...grpc.CallOption) (*emptypb.Empty, error) {
+func (c *accountClient) SetBalance(ctx context.Context, in *SetBalanceRequest, opts ...grpc.CallOption) (*emptypb.Empty, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(emptypb.Empty)
 	err := c.cc.Invoke(ctx, Account_SetBalance_FullMethodName, in, out, cOpts...)
@@ -68,18 +68,18 @@ func (c *accountClient) SetBalance(ctx context.Context, in *wrapperspb.Int64Valu
 	return out, nil
 }
 
-func (c *accountClient) SetBalances(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[wrapperspb.Int64Value, wrapperspb.Int64Value], error) {
+func (c *accountClient) SetBalances(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SetBalanceRequest, emptypb.Empty], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Account_ServiceDesc.Streams[0], Account_SetBalances_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	x := &grpc.GenericClientStream[wrapperspb.Int64Value, wrapperspb.Int64Value]{ClientStream: stream}
+	x := &grpc.GenericClientStream[SetBalanceRequest, emptypb.Empty]{ClientStream: stream}
 	return x, nil
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Account_SetBalancesClient = grpc.BidiStreamingClient[wrapperspb.Int64Value, wrapperspb.Int64Value]
+type Account_SetBalancesClient = grpc.BidiStreamingClient[SetBalanceRequest, emptypb.Empty]
 
 // AccountServer is the server API for Account service.
 // All implementations must embed UnimplementedAccountServer
@@ -90,9 +90,9 @@ type AccountServer interface {
 	// GetBalance returns the current balance.
 	GetBalance(context.Context, *emptypb.Empty) (*wrapperspb.Int64Value, error)
 	// SetBalance stores a new balance.
-	SetBalance(context.Context, *wrapperspb.Int64Value) (*emptypb.Empty, error)
-	// SetBalances stores each balance that it receives, and sends it back once it is committed.
-	SetBalances(grpc.BidiStreamingServer[wrapperspb.Int64Value, wrapperspb.Int64Value]) error
+	SetBalance(context.Context, *SetBalanceRequest) (*emptypb.Empty, error)
+	// SetBalances stores each balance that it receives, and answers each once it is committed.
+	SetBalances(grpc.BidiStreamingServer[SetBalanceRequest, emptypb.Empty]) error
 	mustEmbedUnimplementedAccountServer()
 }
 
@@ -106,10 +106,10 @@ type UnimplementedAccountServer struct{}
 func (UnimplementedAccountServer) GetBalance(context.Context, *emptypb.Empty) (*wrapperspb.Int64Value, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetBalance not implemented")
 }
-func (UnimplementedAccountServer) SetBalance(context.Context, *wrapperspb.Int64Value) (*emptypb.Empty, error) {
+func (UnimplementedAccountServer) SetBalance(context.Context, *SetBalanceRequest) (*emptypb.Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetBalance not implemented")
 }
-func (UnimplementedAccountServer) SetBalances(grpc.BidiStreamingServer[wrapperspb.Int64Value, wrapperspb.Int64Value]) error {
+func (UnimplementedAccountServer) SetBalances(grpc.BidiStreamingServer[SetBalanceRequest, emptypb.Empty]) error {
 	return status.Error(codes.Unimplemented, "method SetBalances not implemented")
 }
 func (UnimplementedAccountServer) mustEmbedUnimplementedAccountServer() {}
@@ -152,7 +152,7 @@ func _Account_GetBalance_Handler(srv interface{}, ctx context.Context, dec func(
 }
 
 func _Account_SetBalance_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(wrapperspb.Int64Value)
+	in := new(SetBalanceRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
@@ -164,17 +164,17 @@ func _Account_SetBalance_Handler(srv interface{}, ctx context.Context, dec func(
 		FullMethod: Account_SetBalance_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(AccountServer).SetBalance(ctx, req.(*wrapperspb.Int64Value))
+		return srv.(AccountServer).SetBalance(ctx, req.(*SetBalanceRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
 
 func _Account_SetBalances_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(AccountServer).SetBalances(&grpc.GenericServerStream[wrapperspb.Int64Value, wrapperspb.Int64Value]{ServerStream: stream})
+	return srv.(AccountServer).SetBalances(&grpc.GenericServerStream[SetBalanceRequest, emptypb.Empty]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Account_SetBalancesServer = grpc.BidiStreamingServer[wrapperspb.Int64Value, wrapperspb.Int64Value]
+type Account_SetBalancesServer = grpc.BidiStreamingServer[SetBalanceRequest, emptypb.Empty]
 
 // Account_ServiceDesc is the grpc.ServiceDesc for Account service.
 // It's only intended for direct use with grpc.RegisterService,
