@@ -180,6 +180,33 @@ func TestQueuedCallsDoNotFailOneByOne(t *testing.T) {
 	harness.Await(t, "the calls wait for the timeout one by one", func() bool { return db.waiters(t) >= calls-1 })
 }
 
+// A former holder that is refused can freeze too, so its calls must stay in their queue.
+func TestRefusedCallsStayQueued(t *testing.T) {
+	const calls = 20
+	db := prepared(t, openPostgres(t))
+	former := db.reopen(t, db.dsn)
+	former.SetMaxIdleConns(calls)
+
+	var running sync.WaitGroup
+	testenv.Must(t, db.guard(lock).Do(t.Context(), exclusive(6), func(*sql.Tx) error {
+		for range calls {
+			running.Go(func() {
+				if err := former.guard(lock).Advance(t.Context(), exclusive(5)); !errors.Is(err, fence.ErrStale) {
+					t.Errorf("the former holder gets %v", err)
+				}
+			})
+		}
+		harness.Await(t, "no call waits in the database", func() bool { return db.waiters(t) > 0 })
+		return nil
+	}))
+	running.Wait()
+
+	// A call that stalls lets the next one start, so there may be more than one.
+	if n := former.Stats().OpenConnections; n > calls/2 {
+		t.Errorf("the calls have used %d connections at the same time", n)
+	}
+}
+
 func TestDoSkipsClosedConnections(t *testing.T) {
 	onEachMySQL(t, func(t *testing.T, db database) {
 		pool := db.with(t, "checkConnLiveness=false")

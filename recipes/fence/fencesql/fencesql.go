@@ -24,6 +24,7 @@ package fencesql
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"math"
 
@@ -63,7 +64,8 @@ func (g *Guard) Advance(ctx context.Context, t fence.Token) error {
 // transaction of its own and starts again. The mark then stays raised even if write fails.
 //
 // Concurrent calls with the same token and sql.DB queue inside the process, even if they use different guards. So a
-// frozen process delays the next holder by one idle timeout of the database, or by two if a transaction was slow.
+// frozen process delays the next holder by one idle timeout of the database, or by two if a transaction was slow. A
+// queued call can take up to twice the database's lock timeout to fail.
 //
 // In MySQL and MariaDB, Do checks t again before it commits. If a statement of write has committed implicitly and t was
 // superseded afterwards, Do returns fence.ErrStale. It cannot undo the statements that write has run in that case. The
@@ -82,8 +84,9 @@ func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error
 		err = c.runPostgres(ctx)
 	}
 
-	// The queued calls would probably fail in the same way. They must not sit through the same timeout one after another.
-	if err != nil && !c.hasWritten && ctx.Err() == nil {
+	// If the database has failed the check, the queued calls must not sit through the same timeout one after another.
+	isRefused := errors.Is(err, fence.ErrStale) || errors.Is(err, fence.ErrIncomparable)
+	if err != nil && !isRefused && !c.hasWritten && ctx.Err() == nil {
 		turn.releaseAll()
 	}
 	return err
