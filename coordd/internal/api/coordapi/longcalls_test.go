@@ -47,6 +47,7 @@ func TestWatchEndsAfterRevocation(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.WantEvent("mine/a")
+	other.WantEvent("mine/a") // before the next put, or one response could have both events
 	if _, err := r.Client.UserRevokeRole(root, "alice", "role"); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +57,6 @@ func TestWatchEndsAfterRevocation(t *testing.T) {
 	if got := s.Next(); !got.Canceled || got.Created || got.WatchId != 0 || got.CancelReason != rpctypes.ErrGRPCPermissionDenied.Error() {
 		t.Errorf("the watch returned %v, want it canceled: permission denied", got)
 	}
-	other.WantEvent("mine/a")
 	other.WantEvent("mine/b")
 }
 
