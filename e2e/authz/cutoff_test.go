@@ -43,7 +43,7 @@ var moreLines = []string{
 }
 
 // withoutState are the rows of commands that tell nothing about the state of the cluster.
-var withoutState = []string{"coordctl downgrade cancel", "coordctl defrag", "locksmithctl start-slot release"}
+var withoutState = []string{"coordctl downgrade cancel", "coordctl defrag", "coordctl fence schema postgres", "locksmithctl start-slot release"}
 
 // statusLine always answers, and says what it cannot know.
 const statusLine = "coordctl status members locks jobs"
