@@ -5,8 +5,10 @@ package recovery
 import (
 	"bufio"
 	"context"
+	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -98,15 +100,9 @@ func TestWatchingCommandsFailAfterARestore(t *testing.T) {
 	destination := harness.StartProtected(t, 1)
 	folder := destination.NewCredentials(t, "mirror", "--prefix", "k")
 
-	var watchLog, mirrorLog strings.Builder
-	watch := harness.Command(t, harness.Coordctl, "--endpoints", r.Endpoints()[0], "watch", "k", "--rev", "1")
-	out, err := watch.StdoutPipe()
-	testenv.Must(t, err)
-	watch.Stderr = &watchLog
-	testenv.Must(t, watch.Start())
-	_, err = bufio.NewReader(out).ReadString('\n')
-	testenv.Must(t, err)
+	watch, _, watchLog := r.startWatch(t)
 
+	var mirrorLog strings.Builder
 	mirror := harness.Command(t, harness.Coordctl, "--endpoints", r.Endpoints()[0], "make-mirror", "--prefix", "k", "--dest-credentials", folder)
 	mirror.Stderr = &mirrorLog
 	testenv.Must(t, mirror.Start())
@@ -114,9 +110,62 @@ func TestWatchingCommandsFailAfterARestore(t *testing.T) {
 
 	r.restore(t)
 	if err := watch.Wait(); err == nil || !strings.Contains(watchLog.String(), "restored from a backup") {
-		t.Errorf("watch ends with %v\n%s", err, &watchLog)
+		t.Errorf("watch ends with %v\n%s", err, watchLog)
 	}
 	if err := mirror.Wait(); err == nil || !strings.Contains(mirrorLog.String(), "restored from a backup") {
 		t.Errorf("make-mirror ends with %v\n%s", err, &mirrorLog)
 	}
+}
+
+// The restore undoes only the last write, and keeps the cluster's ID. The store is past its old revision immediately.
+func TestWatchFailsAfterARestoreOfARecentState(t *testing.T) {
+	t.Parallel()
+	r := startRewind(t)
+	watch, lines, log := r.startWatch(t)
+
+	harness.Put(t, r.client, "k", "kept")
+	r.backup = harness.SaveSnapshot(t, harness.Coordctl, r.Members[0])
+	harness.Put(t, r.client, "k", "lost")
+	awaitLine(t, lines, "lost")
+
+	r.restore(t)
+	harness.Put(t, r.client, "k", "new")
+	if err := watch.Wait(); err == nil || !strings.Contains(log.String(), "restored from a backup") {
+		t.Errorf("watch ends with %v\n%s", err, log)
+	}
+}
+
+func TestWatchOutlivesARaisedEpoch(t *testing.T) {
+	t.Parallel()
+	r := startRewind(t)
+	_, lines, _ := r.startWatch(t)
+
+	harness.MustRun(t, harness.Coordctl, "--endpoints", r.Endpoints()[0], "epoch", "bump")
+	time.Sleep(12 * time.Second) // the command checks every 10 s
+	harness.Put(t, r.client, "k", "later")
+	awaitLine(t, lines, "later")
+}
+
+// startWatch starts coordctl watch for the key k, and returns when it has printed a change.
+func (r rewind) startWatch(t *testing.T) (watch *exec.Cmd, lines *bufio.Scanner, log *strings.Builder) {
+	t.Helper()
+	watch = harness.Command(t, harness.Coordctl, "--endpoints", r.Endpoints()[0], "watch", "k", "--rev", "1")
+	out, err := watch.StdoutPipe()
+	testenv.Must(t, err)
+	lines, log = bufio.NewScanner(out), &strings.Builder{}
+	watch.Stderr = log
+	testenv.Must(t, watch.Start())
+
+	awaitLine(t, lines, "PUT")
+	return watch, lines, log
+}
+
+func awaitLine(t *testing.T, lines *bufio.Scanner, want string) {
+	t.Helper()
+	for lines.Scan() {
+		if lines.Text() == want {
+			return
+		}
+	}
+	t.Fatalf("the command has exited without printing %q", want)
 }

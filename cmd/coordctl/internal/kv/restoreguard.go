@@ -7,6 +7,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/proto/storeerr"
@@ -20,34 +22,28 @@ var errRestored = errors.New("the cluster was restored from a backup")
 
 // restoreGuard ends a watch after a restore. etcd's client would resume the watch at its old revision, and so skip all
 // changes until the restored store gets there. Nor does any event report the changes that the restore has undone.
+//
+// A restore stops all members and raises the epoch. An operator may also raise the epoch of a running cluster, so a new
+// epoch counts only if the client has lost its connections since the last check. For users who may not read the epoch,
+// the guard also looks for a lower revision or another cluster ID, which not every restore shows.
 type restoreGuard struct {
 	// ctx is for the watch. After a restore, it ends with the cause errRestored.
 	ctx  context.Context
 	stop context.CancelCauseFunc
 
 	reached atomic.Int64 // the highest revision that the store is known to have had
+	outages atomic.Int64 // how often the client has lost its connections to all members
 
 	// These are owned by check.
-	last        storeState // zero before the first check
+	last        *storeState // nil before the first check
 	epochDenied bool
 }
 
 // storeState is what one check has read.
 type storeState struct {
-	cluster       uint64
-	revision      int64
-	epochRevision int64 // of the last change of the epoch, read after revision; 0 if there was none, or the user may not read it
-}
-
-// contradicts reports whether s cannot follow from an earlier state without a restore. The revision alone does not tell,
-// because a busy store soon passes its old one. A new epoch alone does not either, because an operator may raise it at any
-// time. But only a restore puts that change at a revision that the store has had before.
-func (s storeState) contradicts(earlier storeState) bool {
-	if earlier == (storeState{}) {
-		return false
-	}
-	epochIsBackdated := s.epochRevision != earlier.epochRevision && s.epochRevision <= earlier.revision
-	return s.cluster != earlier.cluster || epochIsBackdated
+	cluster uint64
+	epoch   uint64 // 0 if the user may not read it
+	outages int64  // before the check began
 }
 
 // guardAgainstRestore starts a guard for a watch that includes key. The caller stops it.
@@ -56,6 +52,7 @@ func guardAgainstRestore(r cli.Request, key string) *restoreGuard {
 	g.ctx, g.stop = context.WithCancelCause(r.Ctx)
 	r.Ctx = g.ctx
 
+	go g.countOutages(r.ActiveConnection())
 	go retry.Until(g.ctx, restoreCheckInterval, func() (done bool) {
 		err := r.Timed(func(r cli.Request) error { return g.check(r, key) })
 		if errors.Is(err, errRestored) { // the watch reports other errors itself
@@ -64,6 +61,14 @@ func guardAgainstRestore(r cli.Request, key string) *restoreGuard {
 		return false
 	})
 	return g
+}
+
+func (g *restoreGuard) countOutages(conn *grpc.ClientConn) {
+	for state := conn.GetState(); conn.WaitForStateChange(g.ctx, state); state = conn.GetState() {
+		if state == connectivity.Ready {
+			g.outages.Add(1)
+		}
+	}
 }
 
 // saw notes the revision of a response.
@@ -75,35 +80,45 @@ func (g *restoreGuard) saw(revision int64) {
 
 func (g *restoreGuard) isRestored() bool { return errors.Is(context.Cause(g.ctx), errRestored) }
 
-// check returns errRestored if the revision has gone back, or the store contradicts the last check.
+// check returns errRestored if the store was restored since the last check.
 func (g *restoreGuard) check(r cli.Request, key string) error {
-	reached := g.reached.Load()
+	reached, outages := g.reached.Load(), g.outages.Load()
 	response, err := recipes.Hedge(r.Ctx, r.Client, func(ctx context.Context) (*clientv3.GetResponse, error) {
 		return r.Get(ctx, key, clientv3.WithCountOnly())
 	})
 	if err != nil {
 		return err
 	}
-	now := storeState{cluster: response.Header.GetClusterId(), revision: response.Header.GetRevision(), epochRevision: g.last.epochRevision}
-	if now.revision < reached {
+	if response.Header.GetRevision() < reached {
 		return errRestored
 	}
-	g.saw(now.revision)
+	g.saw(response.Header.GetRevision())
 
-	if !g.epochDenied {
-		switch _, epochRevision, err := recipes.ReadEpoch(r.Ctx, r.Client); {
-		case storeerr.KindOf(err) == storeerr.Denied:
-			g.epochDenied = true
-		case err != nil:
-			return err
-		default:
-			now.epochRevision = epochRevision
+	now := &storeState{cluster: response.Header.GetClusterId(), outages: outages}
+	if now.epoch, err = g.readEpoch(r); err != nil {
+		return err
+	}
+
+	if last := g.last; last != nil {
+		hadOutage := g.outages.Load() != last.outages
+		if now.cluster != last.cluster || (hadOutage && now.epoch != last.epoch) {
+			return errRestored
 		}
-	}
-
-	if now.contradicts(g.last) {
-		return errRestored
 	}
 	g.last = now
 	return nil
+}
+
+// readEpoch returns 0 if the user may not read the epoch. After one refusal, it does not ask again.
+func (g *restoreGuard) readEpoch(r cli.Request) (uint64, error) {
+	if g.epochDenied {
+		return 0, nil
+	}
+
+	epoch, _, err := recipes.ReadEpoch(r.Ctx, r.Client)
+	if storeerr.KindOf(err) == storeerr.Denied {
+		g.epochDenied = true
+		return 0, nil
+	}
+	return epoch, err
 }
