@@ -21,7 +21,7 @@ from ._clock import now
 from ._coroutines import coroutine_function
 from ._deadlock import enter_async_block
 from ._errors import BusyError, Error
-from ._future import Future, subscribed, time_left
+from ._future import on_this_loop, subscribed, suspend_on
 from ._grant import BaseHold, Grant, format_scheduled
 from ._holds import Actor, Blocks, CallSite, Use, calling_generator, current_actor
 from ._owner import Owner, task_and_its_waiters
@@ -31,34 +31,10 @@ from ._request import Request
 T = TypeVar("T")
 
 
-def _on_this_loop(callback: Callable[[], object]) -> Callable[[], None]:
-    """Return a function by which any thread makes the running event loop call callback."""
-    loop = asyncio.get_running_loop()
-
-    def schedule() -> None:
-        with suppress(RuntimeError):  # The loop is closed.
-            loop.call_soon_threadsafe(callback)
-
-    return schedule
-
-
-async def _first(*futures: Future[Any], until: float = math.inf) -> None:
-    """Suspend this task until one of the futures is done, or until the time has come."""
-    woken = asyncio.Event()
-    left = time_left(futures, until)
-    timer = asyncio.get_running_loop().call_later(left, woken.set) if left < math.inf else None
-    try:
-        with subscribed(futures, _on_this_loop(woken.set)):
-            await woken.wait()
-    finally:
-        if timer:
-            timer.cancel()
-
-
 async def _run_in(pool: Pool, work: Callable[[float], T]) -> T:
     """Await a blocking function. It runs to its end even if this task is cancelled."""
     future = pool.submit(work)
-    await _first(future)
+    await suspend_on(future)
     return future.result()
 
 
@@ -72,12 +48,12 @@ class AsyncHold(BaseHold):
         super().__init__(grant)
         self.release_asked = asyncio.Event()
         """Is set when somebody asks for a release. The holder decides."""
-        grant.attempt.release_asked.subscribe(_on_this_loop(self.release_asked.set))
+        grant.attempt.release_asked.subscribe(on_this_loop(self.release_asked.set))
 
     async def sleep(self, seconds: float = math.inf) -> None:
         """Sleep, and raise like check as soon as the work must stop."""
         if not self._grant.inherited():
-            await _first(*self._grant.stops, until=now() + seconds)
+            await suspend_on(*self._grant.stops, until=now() + seconds)
         self.check()
 
     async def release(self) -> None:
@@ -91,7 +67,7 @@ class AsyncHold(BaseHold):
             return
         grant.finished.set(None)
         released = grant.pool.submit(partial(grant.release, grant.attempt.loss(), confirm=confirm))
-        await _first(released, until=until)
+        await suspend_on(released, until=until)
         if released.done():
             released.result()
 
@@ -115,7 +91,7 @@ class _CancelScope:
         self._earlier_cancels = {task: _count_cancels(task) for task in tasks}
         self._watch_task()
         for stop in grant.stops:
-            stop.subscribe(_on_this_loop(self._cancel))
+            stop.subscribe(on_this_loop(self._cancel))
 
     def leave(self) -> Error | None:
         """Return why the task was cancelled, if only this scope has cancelled it."""
@@ -221,7 +197,7 @@ class AsyncBlock(BaseLock):
         try:
             self._core.start(acquisition, Owner())
             with subscribed([acquisition.outcome], abandon_if_orphaned):
-                await _first(acquisition.outcome)
+                await suspend_on(acquisition.outcome)
             hold = AsyncHold(acquisition.outcome.result())
             hold.check()  # The loop may have been busy since the grant.
             self._holds.add(hold, use)
@@ -229,7 +205,7 @@ class AsyncBlock(BaseLock):
         except BaseException as error:
             acquisition.abandon()
             if not isinstance(error, GeneratorExit):  # A coroutine that is being destroyed cannot wait.
-                await _first(acquisition.ended, until=now() + CLEANUP_SECONDS)
+                await suspend_on(acquisition.ended, until=now() + CLEANUP_SECONDS)
             raise
 
 
@@ -323,8 +299,8 @@ class AsyncClient(BaseClient[AsyncLock]):
         began = now()
         try:
             for acquisition in self._core.interrupt():
-                await _first(acquisition.outcome, until=began + self._core.options.timeout)
-                await _first(acquisition.ended, until=began + CLEANUP_SECONDS)
+                await suspend_on(acquisition.outcome, until=began + self._core.options.timeout)
+                await suspend_on(acquisition.ended, until=began + CLEANUP_SECONDS)
         finally:
             self._core.transport.close()
 
@@ -333,8 +309,8 @@ async def _finish_run(grant: Grant, due: str, *, succeeded: bool) -> None:
     """Record a run. A cancellation waits for that, or the release could overtake it and the job would run again."""
     recorded = grant.pool.submit(partial(grant.finish_run, due, succeeded=succeeded))
     try:
-        await _first(recorded)
+        await suspend_on(recorded)
     except asyncio.CancelledError:
-        await _first(recorded)
+        await suspend_on(recorded)
         raise
     recorded.result()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -98,3 +99,27 @@ def block_on(*futures: Future[Any], until: float = math.inf) -> None:
     with subscribed(futures, wakeup.set):
         while left := time_left(futures, until):
             wakeup.wait(left)
+
+
+def on_this_loop(callback: Callable[[], object]) -> Callable[[], None]:
+    """Return a function by which any thread makes the running event loop call callback."""
+    loop = asyncio.get_running_loop()
+
+    def schedule() -> None:
+        with suppress(RuntimeError):  # The loop is closed.
+            loop.call_soon_threadsafe(callback)
+
+    return schedule
+
+
+async def suspend_on(*futures: Future[Any], until: float = math.inf) -> None:
+    """Suspend this task until one of the futures is done, or until the time has come."""
+    woken = asyncio.Event()
+    left = time_left(futures, until)
+    timer = asyncio.get_running_loop().call_later(left, woken.set) if left < math.inf else None
+    try:
+        with subscribed(futures, on_this_loop(woken.set)):
+            await woken.wait()
+    finally:
+        if timer:
+            timer.cancel()

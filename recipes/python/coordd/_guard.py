@@ -10,11 +10,10 @@ from contextlib import asynccontextmanager, contextmanager
 from types import TracebackType
 from typing import ParamSpec, TypeVar, cast
 
-from ._asyncio import _first
 from ._callbacks import check_arguments, check_callback, check_result
 from ._errors import DeadlockError, TokenError
 from ._fence import MAX_RESOURCE, MAX_SLOT, Mark, Token, canonical
-from ._future import Future, block_on
+from ._future import Future, block_on, suspend_on
 from ._owner import Owner
 
 P = ParamSpec("P")
@@ -122,7 +121,7 @@ class Guard:
             raise DeadlockError(f"this task is already inside the guard of {self._name}: a guard is not reentrant")
 
         with slot.queued(owner) as turn:
-            await _first(turn)
+            await suspend_on(turn)
             slot.mark = slot.mark.after(token)
             yield token
 
