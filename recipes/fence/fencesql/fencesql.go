@@ -10,7 +10,7 @@
 // not fenced. Use DELETE instead of TRUNCATE, and change the schema outside of fenced transactions.
 //
 // A transaction that fails, by a serialization failure or a deadlock (SQLSTATE class 40) or because SQLite was busy, has
-// written neither mark nor data. The driver's error is in the error's chain: run the transaction again. SQLite fails as
+// written no data. The driver's error is in the error's chain: run the transaction again. SQLite fails as
 // busy at once unless the connections have a busy timeout.
 //
 // A holder that is paused within its transaction blocks the next one until the database ends that transaction.
@@ -68,8 +68,8 @@ func (g *Guard) Advance(ctx context.Context, t fence.Token) error {
 // queued call can take up to twice the database's lock timeout to fail.
 //
 // In MySQL and MariaDB, Do checks t again before it commits. If a statement of write has committed implicitly and t was
-// superseded afterwards, Do returns fence.ErrStale. It cannot undo the statements that write has run in that case. The
-// second check needs the connection, so write should close its sql.Rows.
+// superseded afterwards, Do returns fence.ErrStale. It cannot undo the statements that write has run in that case. Do
+// skips the second check if write leaves sql.Rows open, because they occupy the connection.
 func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error) error {
 	turn, err := awaitTurn(ctx, g.db, t)
 	if err != nil {
