@@ -141,6 +141,7 @@ func TestService(t *testing.T) {
 		"a read fences all replicas":        testReadFencesAllReplicas,
 		"a stream is fenced while open":     testOpenStreamIsFenced,
 		"a late request overwrites nothing": testLateRequest,
+		"a reader cannot write":             testReaderCannotWrite,
 		"a stranger locks nobody out":       testStrangerLocksNobodyOut,
 		"health checks need no token":       testHealthChecks,
 	} {
@@ -200,6 +201,15 @@ func testLateRequest(t *testing.T, replicas []replica) {
 
 	replicas[2].wantHTTP(t, "200", "PUT", accountToken(6), "1") // the next holder counts from 1
 	replicas[0].wantHTTP(t, "200 1", "GET", accountToken(6), "")
+}
+
+func testReaderCannotWrite(t *testing.T, replicas []replica) {
+	r, reader := replicas[0], granted(fence.Shared, 5, func(f *fence.Fields) { f.Resource = accountLock })
+	r.wantHTTP(t, "403 a write needs the exclusive lock", "PUT", reader, "10")
+	if err := r.setBalance(grpcContext(t, accountSecret, reader), 10); status.Code(err) != codes.PermissionDenied {
+		t.Errorf("the reader's SetBalance returns %v", err)
+	}
+	r.wantHTTP(t, "200 0", "GET", reader, "")
 }
 
 func testStrangerLocksNobodyOut(t *testing.T, replicas []replica) {

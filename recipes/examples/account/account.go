@@ -25,6 +25,9 @@ const databaseTimeout = 15 * time.Second
 // errOutOfOrder refuses a write that its own holder has overtaken.
 var errOutOfOrder = errors.New("the request number must be positive, and higher than that of this holder's last write")
 
+// errSharedToken refuses a write of a reader. Readers hold the lock together, so their writes would have no order.
+var errSharedToken = errors.New("a write needs the exclusive lock")
+
 // write is a request to set the balance.
 type write struct {
 	number int64 // rises with each write of one holder; a retry repeats it
@@ -84,7 +87,11 @@ func (a *account) setBalance(ctx context.Context, w write) error {
 	ctx, cancel := context.WithTimeout(ctx, databaseTimeout)
 	defer cancel()
 
-	token, _ := fence.FromContext(ctx) // Do refuses the zero token
+	token, _ := fence.FromContext(ctx)
+	if token.Fields().Mode != fence.Exclusive {
+		return errSharedToken
+	}
+
 	return publicError(a.stored.Do(ctx, token, func(tx *sql.Tx) error {
 		// A token orders holders, but not the requests of one holder. A request that has timed out at a frozen replica can
 		// get here after its retry, and after later writes.

@@ -73,6 +73,8 @@ func (s accountServer) GetBalance(ctx context.Context, _ *emptypb.Empty) (*wrapp
 
 func (s accountServer) SetBalance(ctx context.Context, request *accountpb.SetBalanceRequest) (*emptypb.Empty, error) {
 	switch err := s.account.setBalance(ctx, write{number: request.GetNumber(), amount: request.GetAmount()}); {
+	case errors.Is(err, errSharedToken):
+		return nil, status.Error(codes.PermissionDenied, err.Error())
 	case errors.Is(err, errOutOfOrder):
 		return nil, status.Error(codes.Aborted, err.Error())
 	case err != nil:

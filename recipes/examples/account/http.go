@@ -62,6 +62,8 @@ func (a *account) putBalance(w http.ResponseWriter, r *http.Request) {
 	}
 
 	switch err := a.setBalance(r.Context(), write{number: number, amount: amount}); {
+	case errors.Is(err, errSharedToken):
+		http.Error(w, err.Error(), http.StatusForbidden)
 	case errors.Is(err, errOutOfOrder):
 		http.Error(w, err.Error(), http.StatusConflict)
 	case err != nil:
