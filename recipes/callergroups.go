@@ -3,10 +3,9 @@ package recipes
 import (
 	"context"
 	"sync"
-	"time"
 )
 
-// callerGroups has a group for each client and TTL with running or recent calls of WithLock and its siblings. It is a
+// callerGroups has a group for each groupKey with running or recent calls of WithLock and its siblings. It is a
 // global because those calls get only etcd's client, which has no room for our state.
 var callerGroups = groupPool{groups: map[groupKey]*pooledGroup{}}
 
@@ -69,7 +68,7 @@ func (p *groupPool) endCall(g *pooledGroup, clean bool) (mustClose bool) {
 
 // keepIdle closes a group after one TTL or with its client, unless g.resume comes first. p.mu is held.
 func (p *groupPool) keepIdle(g *pooledGroup) {
-	idle, endIdle := context.WithTimeout(g.client.Ctx(), time.Duration(g.ttlSeconds)*time.Second)
+	idle, endIdle := context.WithTimeout(g.client.Ctx(), g.ttl())
 	cancelClose := context.AfterFunc(idle, func() {
 		p.remove(g)
 		g.close(g.client.Ctx())

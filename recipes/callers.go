@@ -17,9 +17,17 @@ import (
 
 // groupKey is what calls must have in common to share a session.
 type groupKey struct {
-	client     *clientv3.Client
-	ttlSeconds int64
+	client *clientv3.Client
+	sessionTiming
 }
+
+// sessionTiming has the options of a Locker that belong to its sessions.
+type sessionTiming struct {
+	ttlSeconds  int64
+	gracePeriod time.Duration
+}
+
+func (t sessionTiming) ttl() time.Duration { return time.Duration(t.ttlSeconds) * time.Second }
 
 // callerGroup is what the calls of one client share. A session for each would overload the store: its
 // streams each cost a login.
@@ -52,7 +60,7 @@ func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 	i := slices.IndexFunc(g.sessions, func(s *sharedSession) bool { return s.callers < maxSessionCallers })
 	if i < 0 {
 		i = len(g.sessions)
-		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, lockerSessionOptions(g.client, g.ttlSeconds))})
+		g.sessions = append(g.sessions, &sharedSession{SessionProvider: NewSessionProvider(g.client, lockerSessionOptions(g.client, g.sessionTiming))})
 	}
 	s := g.sessions[i]
 	s.callers++
@@ -86,10 +94,10 @@ func (g *callerGroup) close(ctx context.Context) {
 }
 
 // lockerSessionOptions returns the options of the sessions that a Locker opens.
-func lockerSessionOptions(client *clientv3.Client, ttlSeconds int64) *SessionOptions {
+func lockerSessionOptions(client *clientv3.Client, timing sessionTiming) *SessionOptions {
 	return &SessionOptions{
-		TTLSeconds:  ttlSeconds,
-		GracePeriod: min(time.Duration(ttlSeconds)*time.Second/10, time.Second),
+		TTLSeconds:  timing.ttlSeconds,
+		GracePeriod: timing.gracePeriod,
 		Warn:        func(warning error) { slog.Warn(warning.Error()) },
 		Notify: func(e Event) {
 			if e.Kind == sessionKind && e.After > outageSilence { // a shorter wait shows only an early deadline

@@ -17,8 +17,8 @@ import (
 // Locker has the options of [WithLock], [WithSemaphore], [Lead], [RunOnce] and [Share]. Those functions are the methods of
 // the zero Locker. A Locker holds no state, is comparable, and is safe for concurrent use.
 //
-// Calls with the same client and TTL share sessions and queue together inside the process, whatever their other options.
-// Only Share has a session of its own.
+// Calls with the same client, TTL and grace period share sessions and queue together inside the process, whatever their
+// other options. Only Share has a session of its own.
 type Locker struct {
 	// Try makes a call return ErrLocked instead of waiting for other holders. If the store does not answer within three
 	// seconds, the error is one for which IsOutage is true.
@@ -27,8 +27,7 @@ type Locker struct {
 	// the call ends as with Try. So even the shortest wait gets what is free, and a silent store never yields ErrLocked.
 	// Zero means no limit. MaxWait excludes Try.
 	MaxWait time.Duration
-	// TTLSeconds is how long a holder that has crashed keeps others out, by default DefaultTTLSeconds. If the store stops
-	// answering, the context of the work ends earlier than that by a tenth, and by at most a second.
+	// TTLSeconds is how long a holder that has crashed keeps others out, by default DefaultTTLSeconds.
 	TTLSeconds int64
 	// Reason is shown to anyone who lists the holders, at most MaxReasonBytes.
 	Reason string
@@ -39,6 +38,18 @@ type Locker struct {
 	// is one acquisition, however many sessions and requests it needs, and returns after its last Event. Several
 	// goroutines may call the function at a time. The pointer keeps Locker comparable.
 	Notify *func(Event)
+	// GracePeriod is how long the work has to stop when the store does not answer: its context ends this long before
+	// another client can get the lock. It may be up to half of the TTL. Zero means a tenth of the TTL, and at most one
+	// second. The work then survives only shorter outages, so raise TTLSeconds by the same amount. A grace period does
+	// not help a process that is paused, or whose lock an operator breaks.
+	GracePeriod time.Duration
+}
+
+// sessionTiming returns the timing of the sessions of l, with the defaults filled in.
+func (l Locker) sessionTiming() sessionTiming {
+	timing := sessionTiming{ttlSeconds: cmp.Or(l.TTLSeconds, DefaultTTLSeconds)}
+	timing.gracePeriod = cmp.Or(l.GracePeriod, min(timing.ttl()/10, time.Second))
+	return timing
 }
 
 // WithLock is the function [WithLock] with the options of l.
@@ -145,7 +156,7 @@ func (l Locker) holdOnce(
 
 	ctx, stop := join(ctx, client.Ctx())
 	defer stop()
-	group := callerGroups.join(groupKey{client, cmp.Or(l.TTLSeconds, DefaultTTLSeconds)})
+	group := callerGroups.join(groupKey{client, l.sessionTiming()})
 	c := &caller{Locker: l, target: t, acquirer: acquire, group: group.callerGroup, began: time.Now()}
 	hold, err := c.acquire(ctx)
 	if err != nil {

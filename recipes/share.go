@@ -37,7 +37,6 @@ package recipes
 // session's local clock, as for every lock. Against a process that was paused, only tokens help, and only within one count.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,7 +97,7 @@ func (l Locker) Share(
 	defer stop()
 	call := &shareCall{Locker: l, name: name, shards: shards, work: f, stop: stop, running: make([]atomic.Pointer[shardWork], shards)}
 
-	options := lockerSessionOptions(client, cmp.Or(l.TTLSeconds, DefaultTTLSeconds))
+	options := lockerSessionOptions(client, l.sessionTiming())
 	options.Identity = l.Identity
 	options.Warn = nil // it would cost a read for each shard
 	err := Run(ctx, client, options, func(inSession context.Context, s *Session) error {
@@ -161,9 +160,7 @@ type shareCall struct {
 	panicked  any
 }
 
-func (c *shareCall) ttl() time.Duration {
-	return time.Duration(cmp.Or(c.TTLSeconds, DefaultTTLSeconds)) * time.Second
-}
+func (c *shareCall) ttl() time.Duration { return c.sessionTiming().ttl() }
 
 // shardWork is one call of the function.
 type shardWork struct {

@@ -309,6 +309,7 @@ func TestShareRefusesBadArguments(t *testing.T) {
 		"neither Try":                          share(Locker{Try: true}, "x", 1),
 		"nor MaxWait":                          share(Locker{MaxWait: time.Second}, "x", 1),
 		"session TTL":                          share(Locker{TTLSeconds: -1}, "x", 1),
+		"half of the TTL":                      share(Locker{GracePeriod: 6 * time.Second}, "x", 1),
 		"reason has":                           share(Locker{Reason: strings.Repeat("x", MaxReasonBytes+1)}, "x", 1),
 		"without a client":                     Share(t.Context(), nil, "x", 1, nil),
 	} {

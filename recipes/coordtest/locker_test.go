@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/coordtest"
 	"github.com/coordd/coordd/recipes/fence"
@@ -116,7 +118,10 @@ func TestLockerPassesItsOptionsToTheHold(t *testing.T) {
 			t.Errorf("with the shortest TTL: %v", err)
 		}
 		longIdentity := strings.Repeat("x", recipes.MaxIdentityBytes+1)
-		for _, l := range []recipes.Locker{{TTLSeconds: -1}, {MaxWait: -1}, {Try: true, MaxWait: 1}, {Identity: longIdentity}} {
+		for _, l := range []recipes.Locker{
+			{TTLSeconds: -1}, {MaxWait: -1}, {Try: true, MaxWait: 1}, {Identity: longIdentity},
+			{GracePeriod: -1}, {GracePeriod: defaultTTL/2 + 1},
+		} {
 			if err := call(t.Context(), l, client, nil); err == nil {
 				t.Errorf("%+v is accepted", l)
 			}
@@ -187,6 +192,59 @@ func TestDeadlineBoundsTheWaitButReleasesNothing(t *testing.T) {
 		err := call(within(t, time.Second), recipes.Locker{}, server.NewClient(t), overrun)
 		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, recipes.ErrLost) {
 			t.Errorf("the holder got %v", err)
+		}
+	})
+}
+
+// cutOffHolder starts a call whose work needs stopTime to stop, and cuts its client off. The network heals as soon as the work
+// is told to stop. stopped is closed when the work has returned.
+func cutOffHolder(t *testing.T, client *coordtest.Client, stopTime time.Duration, call func(work) error) (stopped <-chan struct{}) {
+	t.Helper()
+	began, returned := make(chan struct{}), make(chan struct{})
+	var calling sync.WaitGroup
+	t.Cleanup(calling.Wait)
+	calling.Go(func() {
+		_ = call(func(ctx context.Context, _ fence.Token) error {
+			defer close(returned)
+			close(began)
+			<-ctx.Done()
+			client.Heal()
+			time.Sleep(stopTime)
+			return nil
+		})
+	})
+
+	<-began
+	client.Partition()
+	return returned
+}
+
+func TestGracePeriodGivesTheWorkTimeToStop(t *testing.T) {
+	forEachLockerCall(t, func(t *testing.T, server *coordtest.Server, call lockerCall) {
+		client := server.NewClient(t)
+		locker := recipes.Locker{TTLSeconds: 20, GracePeriod: 6 * time.Second}
+
+		// This call leaves an idle session with the same TTL, and the default grace period.
+		testenv.Must(t, recipes.Locker{TTLSeconds: 20}.WithLock(t.Context(), client.Client, "other", workFor(0)))
+		stopped := cutOffHolder(t, client, locker.GracePeriod, func(f work) error { return call(t.Context(), locker, client, f) })
+
+		// The successor in the same process must not cut the grace period short either, when it opens the next session.
+		var successors sync.WaitGroup
+		defer successors.Wait()
+		for _, c := range []*coordtest.Client{client, server.NewClient(t)} {
+			successors.Go(func() {
+				err := call(t.Context(), locker, c, func(context.Context, fence.Token) error {
+					select {
+					case <-stopped:
+						return nil
+					default:
+						return errors.New("the next holder starts before the former one has stopped")
+					}
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
 		}
 	})
 }
