@@ -43,6 +43,12 @@ type Locker struct {
 	// second. The work then survives only shorter outages, so raise TTLSeconds by the same amount. A grace period does
 	// not help a process that is paused, or whose lock an operator breaks.
 	GracePeriod time.Duration
+	// RetryFailedShards keeps Share running when its function returns an error or panics. The worker keeps the shard's
+	// lock, logs the shard and the cause, sends Notify an Event with the state Retrying, and calls the function again. The
+	// pause between two attempts grows from 0.2 to 30 seconds, and ends early if the shard moves or Share ends. The context
+	// of each attempt ends when the function returns. A function that returns nil early still ends Share. The other
+	// methods ignore this option.
+	RetryFailedShards bool
 }
 
 // sessionTiming returns the timing of the sessions of l, with the defaults filled in.

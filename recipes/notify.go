@@ -14,6 +14,7 @@ import (
 //
 // An acquisition is Waiting if it has to wait. If it is granted, it is Holding, and later Released or Lost. Otherwise it
 // ends as Busy, TimedOut, Unavailable or Failed, or as Released if its caller cancels the wait or closes the session.
+// While a worker of Share holds a shard, each attempt that fails is Retrying.
 //
 // A session that cannot begin because the store does not answer is Unavailable too, with the kind "session" and no name.
 type Event struct {
@@ -21,10 +22,11 @@ type Event struct {
 	Kind  string // lock, semaphore, election, queue or session
 	Name  string // as passed to NewMutex and so on
 	What  string // kind and path, for logs: "lock /coordd/locks/jobs"
-	// After is how long the hold lasted, at its end. Otherwise it is how long the acquisition took; 0 when Waiting.
+	// After is how long the hold lasted, at its end, and how long the attempt ran when Retrying. Otherwise it is how long
+	// the acquisition took; 0 when Waiting.
 	After time.Duration
-	// Err is the reason when Lost, Busy, TimedOut, Unavailable or Failed. When a semaphore is Holding, it is
-	// ErrLimitDiffers if the limit in the store is not SemaphoreOptions.Limit.
+	// Err is the reason when Lost, Busy, TimedOut, Unavailable, Failed or Retrying. When a semaphore is Holding, it
+	// is ErrLimitDiffers if the limit in the store is not SemaphoreOptions.Limit.
 	Err error
 }
 
@@ -38,6 +40,9 @@ const (
 	Unavailable State = "unavailable"
 	// Failed is any other error of an acquisition: the store has refused it, or the position in the queue was lost.
 	Failed State = "failed"
+	// Retrying says that an attempt on a shard has returned an error or panicked, with Locker.RetryFailedShards. The worker
+	// still holds the shard's lock.
+	Retrying State = "retrying"
 )
 
 // notify tells SessionOptions.Notify a state of an acquisition.

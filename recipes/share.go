@@ -41,7 +41,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,9 +66,9 @@ const maxShards = 1024
 //
 // Share continues through outages of the store and lost sessions. When ctx ends, it waits for each f, releases all
 // shards, and returns the error of ctx. Closing the client ends it too, but the shards then stay locked for one TTL. Share
-// also ends if f returns while its context is alive and it has its lock, and then returns the result of f, even nil. So f
-// should retry its own errors, or else one bad shard ends each worker in turn. If f panics, Share ends too, and then panics
-// with the same value.
+// also ends if f returns while its context is alive and it has its lock, and then returns the result of f, even nil. If f
+// panics, Share ends too, and then panics with the same value. In both cases the log names the shard. Set
+// [Locker.RetryFailedShards] to retry errors and panics instead, or else one bad shard ends each worker in turn.
 //
 // The error is ErrShardsDiffer, before any shard is taken, if other workers use the name with another number of shards.
 // Tokens do not fence across such numbers, so stop all workers before you change it.
@@ -194,26 +193,41 @@ func (c *shareCall) finish(result error) {
 	c.stop()
 }
 
+// finishShard ends the call because the function has returned by itself. The result is returned as it is, so only the log
+// can name the shard.
+func (c *shareCall) finishShard(shard int, result error) {
+	if result == nil {
+		slog.Info("recipes: the work on a shard has returned before its context ended, so the worker stops", "name", c.name, "shard", shard)
+	} else {
+		slog.Error("recipes: the work on a shard has failed, so the worker stops; set Locker.RetryFailedShards to keep it running",
+			"name", c.name, "shard", shard, "error", result)
+	}
+	c.finish(result)
+}
+
 // supervise runs the task of a shard, and ends the call if the task panics or exits its goroutine, as testing.T.Fatal does.
-func (c *shareCall) supervise(task func()) {
+func (c *shareCall) supervise(shard int, task func()) {
 	returned := false
 	defer func() {
+		if returned {
+			return
+		}
+
 		if value := recover(); value != nil {
+			c.logPanic(shard, value) // the stack of the caller's goroutine will not show the cause
 			c.notePanic(value)
+		} else {
+			slog.Error("recipes: the work on a shard has exited its goroutine, so the worker stops", "name", c.name, "shard", shard)
 		}
-		if !returned {
-			c.finish(fmt.Errorf("recipes: the work on a shard of %q has exited its goroutine", c.name))
-		}
+		c.finish(fmt.Errorf("recipes: the work on a shard of %q has exited its goroutine", c.name))
 	}()
 
 	task()
 	returned = true
 }
 
-// notePanic keeps the first panic for the caller's goroutine. The stack will not show its cause there, so it is logged here.
+// notePanic keeps the first panic for the caller's goroutine.
 func (c *shareCall) notePanic(value any) {
-	slog.Error("recipes: the work on a shard has panicked", "name", c.name, "panic", value, "stack", string(debug.Stack()))
-
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.panicked == nil {

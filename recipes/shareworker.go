@@ -180,7 +180,7 @@ func (w *shareWorker) obey(ctx context.Context, shard int, order shardOrder) {
 	case order == takeShard && stop == nil:
 		wanted, stop := context.WithCancel(ctx) //nolint:gosec // a later order calls stop, or else ctx ends
 		w.stops[shard] = stop
-		w.tasks.Go(func() { w.call.supervise(func() { w.own(ctx, wanted, shard) }) })
+		w.tasks.Go(func() { w.call.supervise(shard, func() { w.own(ctx, wanted, shard) }) })
 	case order == leaveShard && stop != nil:
 		stop()
 		w.stops[shard] = nil
@@ -226,7 +226,7 @@ func (w *shareWorker) work(ctx, wanted context.Context, shard int, hold *Hold, e
 		lost, _ := hold.finishWithin(cleanup) // without an answer, the release continues in the background
 		awaitLastEvent()
 		if !wasStopped && lost == nil {
-			w.call.finish(result)
+			w.call.finishShard(shard, result)
 		}
 	}()
 	awaitLastEvent = events.notifyHolding(hold)
@@ -245,7 +245,13 @@ func (w *shareWorker) work(ctx, wanted context.Context, shard int, hold *Hold, e
 		if err := errors.Join(held.Err(), hold.Valid()); err != nil {
 			return err
 		}
-		err := w.call.work(held, shard, hold.Token())
+
+		var err error
+		if w.call.RetryFailedShards {
+			w.call.workUntilStopped(held, shard, hold, events)
+		} else {
+			err = w.call.work(held, shard, hold.Token())
+		}
 		wasStopped = held.Err() != nil
 		return err
 	}))

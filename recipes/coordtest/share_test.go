@@ -35,6 +35,7 @@ type team struct {
 	server *coordtest.Server
 	admin  *coordtest.Client
 	shards int
+	locker recipes.Locker // the options of the workers that start from now on
 
 	mu      sync.Mutex
 	owners  map[int]string // by shard: the worker whose function runs
@@ -65,9 +66,11 @@ func untilStopped(ctx context.Context, _ int, _ fence.Token) error {
 func (m *team) start(name string, work shardWork) *sharer {
 	ctx, stop := context.WithCancel(m.Context())
 	s := &sharer{Client: m.server.NewClient(m), stop: stop, result: make(chan error, 1)}
+	locker := m.locker
+	locker.Identity = name
 	var running sync.WaitGroup
 	running.Go(func() {
-		s.result <- recipes.Locker{Identity: name}.Share(ctx, s.Client.Client, "mail", m.shards, m.record(name, work))
+		s.result <- locker.Share(ctx, s.Client.Client, "mail", m.shards, m.record(name, work))
 	})
 	m.Cleanup(func() {
 		s.Heal()
@@ -532,6 +535,7 @@ func TestFunctionThatEndsByItselfEndsShare(t *testing.T) {
 		},
 	} {
 		inTeam(t, 4, func(m *team) {
+			logged := captureLog(m.T)
 			work := func(ctx context.Context, shard int, _ fence.Token) error {
 				if shard == 2 {
 					time.Sleep(time.Second)
@@ -552,6 +556,9 @@ func TestFunctionThatEndsByItselfEndsShare(t *testing.T) {
 
 			if running, leases := m.shares(), listLeases(m.T, m.admin); got != want || len(running)+len(leases) > 0 {
 				m.Errorf("Share ends with %q, want %q; it leaves the functions %v and the leases %x", got, want, running, leases)
+			}
+			if lines := logged.linesWith("name=mail shard="); len(lines) != 1 || !strings.Contains(lines[0], "shard=2") {
+				m.Errorf("after %s, the log must name shard 2 and no other: %q", want, lines)
 			}
 		})
 	}

@@ -18,7 +18,7 @@ func NewMetrics(registerer prometheus.Registerer) func(recipes.Event) {
 	metrics := promauto.With(registerer)
 	events := metrics.NewCounterVec(prometheus.CounterOpts{
 		Name: "recipes_events_total",
-		Help: "Acquisitions that reached a state: waiting, holding, released, lost, busy, timeout, unavailable or failed.",
+		Help: "Acquisitions that reached a state: waiting, holding, released, lost, busy, timeout, unavailable, failed or retrying.",
 	}, []string{"kind", "name", "state"})
 	waits := metrics.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "recipes_acquire_duration_seconds",
