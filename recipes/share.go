@@ -13,6 +13,11 @@ package recipes
 // crashes again and again, that would last for ever. So any worker adopts a shard that nobody has asked for during one TTL,
 // and keeps it until the planned owner waits for it.
 //
+// A worker follows a new plan only after settleTime. If the workers change more often than that, as in a quick deploy, each
+// change can pass a free shard on to a worker that is still waiting. So a shard that has been free for settleTime is adopted at
+// the next change. Without a further change, its planned owner takes it. Either way, it is free for at most twice settleTime,
+// as long as one worker remains that has seen its release.
+//
 // Why a shard has one owner
 //
 // The function runs only while the worker holds the shard's lock. The plan comes from watch events, which may be late, and

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -37,6 +38,7 @@ func BenchmarkShare(b *testing.B) {
 		{"ninth-crashes-64", measureCrash},
 		{"16-start-1024", measureCrowd},
 		{"1-starts-1024", measureAlone},
+		{"20-restart-160", measureDeploy},
 	} {
 		b.Run(scenario.name, func(b *testing.B) {
 			var seconds, starts float64
@@ -149,6 +151,27 @@ func measureCrowd(b *testing.B, m protectedMembers) (took time.Duration, starts 
 func measureAlone(b *testing.B, m protectedMembers) (took time.Duration, starts int) {
 	c, workers := startCrew(b, m.connect(b, 1), 1024, 0)
 	return c.timeUntilEven(1024, workers...)
+}
+
+// measureDeploy restarts 20 workers, the newest first, one every half second. The time is the longest that a shard has no owner.
+func measureDeploy(b *testing.B, m protectedMembers) (longestGap time.Duration, starts int) {
+	const shards = 160
+	clients := m.connect(b, 20)
+	c, workers := startCrew(b, clients, shards, 20*time.Millisecond)
+	c.timeUntilEven(shards, workers...)
+
+	steps := time.Tick(time.Second / 2)
+	for i, worker := range slices.Backward(workers) {
+		<-steps
+		worker.stop()
+		<-worker.ended
+		workers[i] = c.start(clients[i], shards, nil)
+	}
+	_, starts = c.timeUntilEven(shards, workers...)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.longestGap, starts
 }
 
 // measureIdle counts the messages that a worker and the holder of one lock send in the same minute.

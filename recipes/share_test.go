@@ -31,6 +31,9 @@ type crew struct {
 	owners map[int]*crewWorker
 	tokens map[int]int64 // by shard: the revision of the last one
 	starts int
+
+	freeSince  map[int]time.Time // by shard: when its last function returned
+	longestGap time.Duration     // between two functions of a shard
 }
 
 // crewWorker is a call of Share.
@@ -41,7 +44,7 @@ type crewWorker struct {
 }
 
 func newCrew(tb testing.TB) *crew {
-	return &crew{TB: tb, name: newAttemptID(), owners: map[int]*crewWorker{}, tokens: map[int]int64{}}
+	return &crew{TB: tb, name: newAttemptID(), owners: map[int]*crewWorker{}, tokens: map[int]int64{}, freeSince: map[int]time.Time{}}
 }
 
 // start starts a worker. Its functions return when their contexts have ended and linger, if it is not nil, is closed.
@@ -74,11 +77,15 @@ func (c *crew) enter(w *crewWorker, shard int, token fence.Token) (leave func())
 	}
 	c.owners[shard], c.tokens[shard] = w, token.Revision()
 	c.starts++
+	if since, ok := c.freeSince[shard]; ok {
+		c.longestGap = max(c.longestGap, time.Since(since))
+	}
 
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.owners, shard)
+		c.freeSince[shard] = time.Now()
 	}
 }
 
@@ -246,7 +253,8 @@ func TestLateRequestOfAnotherCountGetsNoShard(t *testing.T) {
 
 		_, err := f.client.Delete(f.Context(), DefaultLockPrefix+"/"+c.name, clientv3.WithPrefix())
 		testenv.Must(f, err)
-		next := &crew{TB: f, name: c.name, owners: map[int]*crewWorker{}, tokens: map[int]int64{}}
+		next := newCrew(f)
+		next.name = c.name
 		next.awaitEven(1, next.start(f.client, 1, nil))
 
 		resume()

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -23,14 +24,22 @@ type shareView struct {
 	shards  int
 	changed chan struct{} // has a value if the view has changed since the last receive
 
-	mu      sync.Mutex     // guards the rest
-	workers []shareEntry   // oldest first
-	queues  [][]shareEntry // by shard; each has its holder first
+	mu       sync.Mutex     // guards the rest
+	workers  []shareEntry   // oldest first
+	queues   [][]shareEntry // by shard; each has its holder first
+	releases []shardRelease // by shard; zero until the worker has seen a key leave its queue
+}
+
+// shardRelease is the last deletion of a key in the queue of a shard. If the queue is empty, the shard has been free since then.
+type shardRelease struct {
+	revision int64
+	seen     time.Time
 }
 
 func newShareView(name string, shards int) *shareView {
 	return &shareView{
 		name: name, prefix: DefaultLockPrefix + "/" + escape(name+"/"), shards: shards, changed: make(chan struct{}, 1),
+		releases: make([]shardRelease, shards),
 	}
 }
 
@@ -126,28 +135,39 @@ func (v *shareView) add(kv *mvccpb.KeyValue) {
 	*list = append(*list, shareEntry{key: string(kv.Key), revision: kv.CreateRevision, lease: clientv3.LeaseID(kv.Lease)})
 }
 
-// remove removes a key. v.mu is held.
+// remove applies the deletion of a key. v.mu is held.
 func (v *shareView) remove(kv *mvccpb.KeyValue) {
 	if list := v.listOf(kv); list != nil {
 		*list = slices.DeleteFunc(*list, func(e shareEntry) bool { return e.key == string(kv.Key) })
+	}
+	if shard, ok := v.shardOf(kv); ok {
+		v.releases[shard] = shardRelease{revision: kv.ModRevision, seen: time.Now()}
 	}
 }
 
 // listOf returns the list to which a key belongs, or nil. v.mu is held.
 func (v *shareView) listOf(kv *mvccpb.KeyValue) *[]shareEntry {
+	if shard, ok := v.shardOf(kv); ok {
+		return &v.queues[shard]
+	}
+	if lock, ok := v.lockOf(kv); ok && lock == workersLock {
+		return &v.workers
+	}
+	return nil
+}
+
+// shardOf returns the shard that a key holds or waits for.
+func (v *shareView) shardOf(kv *mvccpb.KeyValue) (shard int, ok bool) {
 	lock, ok := v.lockOf(kv)
 	if !ok {
-		return nil
-	}
-	if lock == workersLock {
-		return &v.workers
+		return 0, false
 	}
 
 	shard, err := strconv.Atoi(lock)
 	if err != nil || shard < 0 || shard >= v.shards || strconv.Itoa(shard) != lock { // "07" is another lock than "7"
-		return nil
+		return 0, false
 	}
-	return &v.queues[shard]
+	return shard, true
 }
 
 // lockOf returns the name of the lock that a key holds or waits for, without the name of the Share and its slash.
@@ -164,6 +184,31 @@ func (v *shareView) registered() []shareEntry {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return slices.Clone(v.workers)
+}
+
+// overdueFor returns the free shards that a worker must adopt because the workers have changed again, although those shards
+// were released more than settleTime ago.
+//
+// Each such shard has one adopter, so that the workers do not all queue for it. It is one of the workers that registered before
+// the release, because only they know how long the shard has been free. They all saw the same revision, so they agree.
+func (v *shareView) overdueFor(worker clientv3.LeaseID) (shards []int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	for shard, release := range v.releases {
+		if len(v.queues[shard]) > 0 || time.Since(release.seen) <= settleTime {
+			continue
+		}
+		witnesses, _ := slices.BinarySearchFunc(v.workers, release.revision, func(e shareEntry, revision int64) int {
+			return cmp.Compare(e.revision, revision)
+		})
+
+		// The revision varies the choice, so that a shard does not always go to the worker that a deploy stops next.
+		if witnesses > 0 && v.workers[(int64(shard)+release.revision)%int64(witnesses)].lease == worker {
+			shards = append(shards, shard)
+		}
+	}
+	return shards
 }
 
 // shardOrder says what a worker is to do about a shard.

@@ -17,7 +17,7 @@ import (
 )
 
 // settleTime is how long a worker lets further workers come and go after it has seen one do so. Workers that start
-// together then take only their own shares. Further changes do not prolong the time, so they cannot keep a shard unowned.
+// together then take only their own shares. Further changes do not prolong the time.
 const settleTime = 600 * time.Millisecond
 
 // shareWorker is a call of Share during one session.
@@ -33,7 +33,7 @@ type shareWorker struct {
 
 	// These are by shard, and owned by followPlan.
 	stops   []context.CancelFunc // ends its task; nil if the worker is not to have it
-	adoptAt []time.Time          // zero unless its order is adoptShard
+	adoptAt []time.Time          // when to take it; zero unless it is free and planned for another worker
 }
 
 func newShareWorker(call *shareCall, s *Session) *shareWorker {
@@ -125,21 +125,30 @@ func (w *shareWorker) lacksSpace(err error) bool {
 func (w *shareWorker) followPlan(ctx context.Context) {
 	var workers []shareEntry // of the last plan
 	var nextAdoption <-chan time.Time
+	var settling <-chan time.Time // nil unless the worker waits for further changes of the workers
 	for {
+		hasSettled := false
 		select {
 		case <-w.view.changed:
 		case <-nextAdoption:
+		case <-settling:
+			hasSettled = true
 		case <-ctx.Done():
 			return
 		}
 
 		orders, now := w.view.orders(w.session.lease)
 		if !slices.Equal(now, workers) {
-			if !retry.Sleep(ctx, settleTime) {
-				return
+			workers = now
+			w.adoptOverdue(ctx)
+			if settling == nil {
+				settling = time.After(settleTime)
 			}
-			orders, workers = w.view.orders(w.session.lease)
 		}
+		if settling != nil && !hasSettled {
+			continue
+		}
+		settling = nil
 
 		nextAdoption = w.decideAdoptions(orders, time.Now())
 		for shard, order := range orders {
@@ -148,7 +157,15 @@ func (w *shareWorker) followPlan(ctx context.Context) {
 	}
 }
 
-// decideAdoptions replaces each adoptShard: by takeShard if it has lasted for a TTL, and else by leaveShard. It returns when to
+// adoptOverdue takes the shards that this worker must adopt after a change of the workers.
+func (w *shareWorker) adoptOverdue(ctx context.Context) {
+	for _, shard := range w.view.overdueFor(w.session.lease) {
+		w.adoptAt[shard] = time.Now()
+		w.obey(ctx, shard, takeShard)
+	}
+}
+
+// decideAdoptions replaces each adoptShard: by takeShard if its time has come, and else by leaveShard. It returns when to
 // decide again, or nil. Of the workers that adopt a shard, the first gets keepShard next, and the others leaveShard.
 func (w *shareWorker) decideAdoptions(orders []shardOrder, now time.Time) <-chan time.Time {
 	var pending []time.Time
