@@ -38,10 +38,13 @@ type shardRelease struct {
 
 func newShareView(name string, shards int) *shareView {
 	return &shareView{
-		name: name, prefix: DefaultLockPrefix + "/" + escape(name+"/"), shards: shards, changed: make(chan struct{}, 1),
-		releases: make([]shardRelease, shards),
+		name: name, prefix: sharePrefix(name), shards: shards, changed: make(chan struct{}, 1),
+		queues: make([][]shareEntry, shards), releases: make([]shardRelease, shards),
 	}
 }
+
+// sharePrefix returns what the keys of all locks below a name begin with.
+func sharePrefix(name string) string { return DefaultLockPrefix + "/" + escape(name+"/") }
 
 // load replaces the view by a linearizable read, and returns its revision. The error is ErrShardsDiffer if a registration or
 // a key in a queue has another count.
