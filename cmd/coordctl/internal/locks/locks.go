@@ -56,6 +56,11 @@ Below the locks come closed barriers, the rounds of double barriers, and latches
 A latch shows the operations that are done, and how many are missing. Open latches appear only by name or with --kind latch.
 With -w json, these three are in the fields barriers, rounds and latches.
 
+A name whose shards are shared by workers in Go has a summary at the end: the number of shards, each worker with its shards,
+and the shards without an owner. A worker that is "stopping" has left, but its work on some shards has not returned. With
+-w json, the summary is in the field shares. It does not change the exit code, because the shards of mail are the locks
+mail/0, mail/1 and so on, and the lock mail itself is free.
+
 The age is the time since the client began to wait, by the clock of its host.
 
 The list includes the locks and elections of etcdctl and etcd's library. It omits what the user may not read: credentials
@@ -164,7 +169,11 @@ func (q *contenderQuery) listToShow(r cli.Request) (listings, error) {
 		return found, err
 	}
 	found.resolveUnknown(r)
-	return found, nil
+
+	if slices.Contains(q.kinds(), lockKind) {
+		found.Shares, err = readShares(r, found.Listings)
+	}
+	return found, err
 }
 
 // show prints the places of the names in the arguments.
@@ -173,17 +182,19 @@ func (q *contenderQuery) show(r cli.Request) error {
 	if err := r.PrintUnless(found.result(), err); err != nil {
 		return err
 	}
-	var onlyBarrier error
+	var notHeld error
 	for _, name := range r.Args {
 		switch {
 		case slices.ContainsFunc(found.Listings, func(l listing) bool { return l.Name == name }), found.hasParties(name):
+		case found.Shares.has(name): // scripts take the exit code for whether the lock of that name is free
+			notHeld = exit.Quietly(nothingHeld(name))
 		case !found.hasBarrierOrLatch(name):
 			return nothingHeld(name)
 		case q.kind == "": // scripts take the exit code for whether the lock is free
-			onlyBarrier = exit.Quietly(nothingHeld(name))
+			notHeld = exit.Quietly(nothingHeld(name))
 		}
 	}
-	return onlyBarrier
+	return notHeld
 }
 
 // checkReadable fails if the user may not read one of the names or keys. Otherwise it would seem that nobody holds it.
@@ -276,6 +287,10 @@ func watchKinds(ctx context.Context, c *clientv3.Client, kinds []recipes.KindLis
 	return changed
 }
 
+func (l listings) sameAs(other listings) bool {
+	return reflect.DeepEqual(l.Listings, other.Listings) && reflect.DeepEqual(l.barriers, other.barriers) && reflect.DeepEqual(l.Shares, other.Shares)
+}
+
 // printAfter prints the list if it differs from the previous one, which may be nil. On a screen, it always redraws the
 // list, because the ages change.
 func (l listings) printAfter(r cli.Request, previous *listings, screen bool) error {
@@ -284,7 +299,7 @@ func (l listings) printAfter(r cli.Request, previous *listings, screen bool) err
 	case screen:
 		const home, erase = "\x1b[H", "\x1b[2J"
 		separator = home + erase + human.Time(l.now) + "\n\n"
-	case previous != nil && reflect.DeepEqual(l.Listings, previous.Listings) && reflect.DeepEqual(l.barriers, previous.barriers):
+	case previous != nil && l.sameAs(*previous):
 		return nil
 	case previous != nil && r.Format != "json":
 		separator = "\n"

@@ -21,6 +21,7 @@ type listing struct {
 type listings struct {
 	Listings []listing `json:"listings"`
 	barriers
+	Shares   shares `json:"shares,omitempty"`
 	now      time.Time
 	readable []recipes.KindListing // all that the user may read
 }
@@ -33,6 +34,7 @@ func (r listings) result() output.Result {
 			writeListing(t, l, r.now)
 		}
 		r.barriers.write(t, r.now)
+		r.Shares.write(t, r.now)
 		t.Align(0)
 	}}
 }
