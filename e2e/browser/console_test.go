@@ -24,7 +24,7 @@ func TestConsole(t *testing.T) {
 		{"bytes", testUnchangedBytes}, {"names", testNames}, {"windows", testWindowsFiles}, {"fields", testFields},
 		{"import of get", testImportOfGet}, {"formats", testFormats},
 		{"lost request", testLostRequest}, {"slow member", testSlowMember}, {"cluster pause", testClusterPause},
-		{"locks", testLocks}, {"jobs", testJobs}, {"reboots", testReboots}, {"turns", testTurns}, {"forget", testForget},
+		{"locks", testLocks}, {"shards", testShards}, {"jobs", testJobs}, {"reboots", testReboots}, {"turns", testTurns}, {"forget", testForget},
 		{"rollouts", testRollouts}, {"large rollout", testLargeRollout}, {"needed", testNeeded}, {"update", testUpdate},
 		{"live", testLive}, {"access", testAccess}, {"shortcuts", testShortcuts},
 	} {

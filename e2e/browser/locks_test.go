@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/fence"
 )
 
 // acquire requests a lock over HTTP and returns the lines of the response.
@@ -118,4 +120,36 @@ func testLocks(t *testing.T, member string, client *clientv3.Client) {
 	p.await(`!document.querySelector("main").innerText.includes("import")`)
 	p.press("Latches")
 	p.sees("2 of 2 done, open")
+}
+
+func testShards(t *testing.T, member string, client *clientv3.Client) {
+	ctx, stop := context.WithCancel(harness.WithTimeout(t, 4*harness.Timeout))
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	defer stop()
+
+	session, err := recipes.NewSession(ctx, client, &recipes.SessionOptions{TTLSeconds: 600})
+	testenv.Must(t, err)
+	defer session.Close()
+	parked, err := recipes.NewMutex(session, "mäil/2", nil).Lock(ctx)
+	testenv.Must(t, err)
+	worker.Go(func() {
+		locker := recipes.Locker{Identity: "<b>ada</b>", TTLSeconds: 600}
+		_ = locker.Share(ctx, client, "mäil", 4, func(ctx context.Context, _ int, _ fence.Token) error {
+			<-ctx.Done()
+			return nil
+		})
+	})
+
+	// Only the shard with a waiter has a card of its own.
+	p := open(t, member, "#/locks/")
+	p.await(`/mäil[^]*3 of 4 owned[^]*unowned\s+1 shard: 2[^]*<b>ada<\/b>[^]*3 shards: 0, 1, 3[^]*mäil\/2/.test(document.body.innerText)`)
+	p.await(`!/mäil\/(0|workers)/.test(document.body.innerText)`)
+	p.inspect("shards")
+
+	testenv.Must(t, parked.Unlock(ctx))
+	p.sees("4 of 4 owned")
+	p.press("Show the locks")
+	p.sees("mäil/0")
+	p.sees("mäil/workers")
 }

@@ -2401,7 +2401,10 @@ type Listing struct {
 	// place_count is the number of all places.
 	PlaceCount int64 `protobuf:"varint,5,opt,name=place_count,json=placeCount,proto3" json:"place_count,omitempty"`
 	// path identifies a listing, even if two have the same name. It is the common prefix of its keys.
-	Path          []byte `protobuf:"bytes,6,opt,name=path,proto3" json:"path,omitempty"`
+	Path []byte `protobuf:"bytes,6,opt,name=path,proto3" json:"path,omitempty"`
+	// share is set on the lock "<name>/workers" if workers share the shards of that name, and the
+	// caller may read all locks below it.
+	Share         *Share `protobuf:"bytes,7,opt,name=share,proto3" json:"share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2478,6 +2481,148 @@ func (x *Listing) GetPath() []byte {
 	return nil
 }
 
+func (x *Listing) GetShare() *Share {
+	if x != nil {
+		return x.Share
+	}
+	return nil
+}
+
+// Share says which workers own the shards of a name. Shard 7 of "mail" is the lock "mail/7".
+type Share struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// shards is the number of shards.
+	Shards int32 `protobuf:"varint,1,opt,name=shards,proto3" json:"shards,omitempty"`
+	// workers has the first 1,000 workers, the oldest first.
+	Workers []*ShareWorker `protobuf:"bytes,2,rep,name=workers,proto3" json:"workers,omitempty"`
+	// unowned lists the shards that no worker holds.
+	Unowned       []int32 `protobuf:"varint,3,rep,packed,name=unowned,proto3" json:"unowned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Share) Reset() {
+	*x = Share{}
+	mi := &file_coordv1_view_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Share) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Share) ProtoMessage() {}
+
+func (x *Share) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Share.ProtoReflect.Descriptor instead.
+func (*Share) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Share) GetShards() int32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *Share) GetWorkers() []*ShareWorker {
+	if x != nil {
+		return x.Workers
+	}
+	return nil
+}
+
+func (x *Share) GetUnowned() []int32 {
+	if x != nil {
+		return x.Unowned
+	}
+	return nil
+}
+
+// ShareWorker is a worker with its shards.
+type ShareWorker struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Identity string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	Host     string                 `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// shards lists the shards that it holds.
+	Shards []int32 `protobuf:"varint,3,rep,packed,name=shards,proto3" json:"shards,omitempty"`
+	// stopping says that the worker has left, and still holds shards whose work has not returned.
+	Stopping      bool `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareWorker) Reset() {
+	*x = ShareWorker{}
+	mi := &file_coordv1_view_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareWorker) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareWorker) ProtoMessage() {}
+
+func (x *ShareWorker) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareWorker.ProtoReflect.Descriptor instead.
+func (*ShareWorker) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ShareWorker) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *ShareWorker) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ShareWorker) GetShards() []int32 {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *ShareWorker) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
 type BreakRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// key and create_revision come from the Place.
@@ -2493,7 +2638,7 @@ type BreakRequest struct {
 
 func (x *BreakRequest) Reset() {
 	*x = BreakRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2505,7 +2650,7 @@ func (x *BreakRequest) String() string {
 func (*BreakRequest) ProtoMessage() {}
 
 func (x *BreakRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[27]
+	mi := &file_coordv1_view_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2518,7 +2663,7 @@ func (x *BreakRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
 func (*BreakRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{27}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BreakRequest) GetKey() []byte {
@@ -2557,7 +2702,7 @@ type BreakResponse struct {
 
 func (x *BreakResponse) Reset() {
 	*x = BreakResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2714,7 @@ func (x *BreakResponse) String() string {
 func (*BreakResponse) ProtoMessage() {}
 
 func (x *BreakResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[28]
+	mi := &file_coordv1_view_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2727,7 @@ func (x *BreakResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
 func (*BreakResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{28}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
 }
 
 type ListJobsRequest struct {
@@ -2593,7 +2738,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2750,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[29]
+	mi := &file_coordv1_view_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2763,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{29}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
 }
 
 type ListJobsResponse struct {
@@ -2635,7 +2780,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2647,7 +2792,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[30]
+	mi := &file_coordv1_view_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2660,7 +2805,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{30}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -2703,7 +2848,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2715,7 +2860,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[31]
+	mi := &file_coordv1_view_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2728,7 +2873,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{31}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Job) GetName() string {
@@ -2786,7 +2931,7 @@ type JobRun struct {
 
 func (x *JobRun) Reset() {
 	*x = JobRun{}
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2943,7 @@ func (x *JobRun) String() string {
 func (*JobRun) ProtoMessage() {}
 
 func (x *JobRun) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[32]
+	mi := &file_coordv1_view_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2956,7 @@ func (x *JobRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRun.ProtoReflect.Descriptor instead.
 func (*JobRun) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{32}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JobRun) GetDue() string {
@@ -2878,7 +3023,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2890,7 +3035,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[33]
+	mi := &file_coordv1_view_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2903,7 +3048,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{33}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GetUsageRequest) GetPrefix() []byte {
@@ -2940,7 +3085,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2952,7 +3097,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[34]
+	mi := &file_coordv1_view_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2965,7 +3110,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{34}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetUsageResponse) GetFolders() []*Folder {
@@ -3001,7 +3146,7 @@ type Folder struct {
 
 func (x *Folder) Reset() {
 	*x = Folder{}
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3158,7 @@ func (x *Folder) String() string {
 func (*Folder) ProtoMessage() {}
 
 func (x *Folder) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[35]
+	mi := &file_coordv1_view_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3171,7 @@ func (x *Folder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Folder.ProtoReflect.Descriptor instead.
 func (*Folder) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{35}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Folder) GetPrefix() []byte {
@@ -3086,7 +3231,7 @@ type LimitRequest struct {
 
 func (x *LimitRequest) Reset() {
 	*x = LimitRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[36]
+	mi := &file_coordv1_view_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3098,7 +3243,7 @@ func (x *LimitRequest) String() string {
 func (*LimitRequest) ProtoMessage() {}
 
 func (x *LimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[36]
+	mi := &file_coordv1_view_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3111,7 +3256,7 @@ func (x *LimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRequest.ProtoReflect.Descriptor instead.
 func (*LimitRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{36}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LimitRequest) GetPrefix() []byte {
@@ -3143,7 +3288,7 @@ type LimitResponse struct {
 
 func (x *LimitResponse) Reset() {
 	*x = LimitResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[37]
+	mi := &file_coordv1_view_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3155,7 +3300,7 @@ func (x *LimitResponse) String() string {
 func (*LimitResponse) ProtoMessage() {}
 
 func (x *LimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[37]
+	mi := &file_coordv1_view_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3168,7 +3313,7 @@ func (x *LimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitResponse.ProtoReflect.Descriptor instead.
 func (*LimitResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{37}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{39}
 }
 
 type GetRetentionRequest struct {
@@ -3179,7 +3324,7 @@ type GetRetentionRequest struct {
 
 func (x *GetRetentionRequest) Reset() {
 	*x = GetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[38]
+	mi := &file_coordv1_view_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3191,7 +3336,7 @@ func (x *GetRetentionRequest) String() string {
 func (*GetRetentionRequest) ProtoMessage() {}
 
 func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[38]
+	mi := &file_coordv1_view_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3204,7 +3349,7 @@ func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{38}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{40}
 }
 
 type SetRetentionRequest struct {
@@ -3217,7 +3362,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[39]
+	mi := &file_coordv1_view_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3229,7 +3374,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[39]
+	mi := &file_coordv1_view_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3242,7 +3387,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{39}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetRetentionRequest) GetSeconds() uint32 {
@@ -3272,7 +3417,7 @@ type RetentionResponse struct {
 
 func (x *RetentionResponse) Reset() {
 	*x = RetentionResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[40]
+	mi := &file_coordv1_view_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3429,7 @@ func (x *RetentionResponse) String() string {
 func (*RetentionResponse) ProtoMessage() {}
 
 func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[40]
+	mi := &file_coordv1_view_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3442,7 @@ func (x *RetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionResponse.ProtoReflect.Descriptor instead.
 func (*RetentionResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{40}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RetentionResponse) GetSeconds() uint32 {
@@ -3353,7 +3498,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_coordv1_view_proto_msgTypes[41]
+	mi := &file_coordv1_view_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3365,7 +3510,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[41]
+	mi := &file_coordv1_view_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3378,7 +3523,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{41}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AutoCompaction) GetMode() string {
@@ -3405,7 +3550,7 @@ type GetLoginRequest struct {
 
 func (x *GetLoginRequest) Reset() {
 	*x = GetLoginRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[42]
+	mi := &file_coordv1_view_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3417,7 +3562,7 @@ func (x *GetLoginRequest) String() string {
 func (*GetLoginRequest) ProtoMessage() {}
 
 func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[42]
+	mi := &file_coordv1_view_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3430,7 +3575,7 @@ func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginRequest.ProtoReflect.Descriptor instead.
 func (*GetLoginRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{42}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetLoginRequest) GetUser() string {
@@ -3457,7 +3602,7 @@ type GetLoginResponse struct {
 
 func (x *GetLoginResponse) Reset() {
 	*x = GetLoginResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[43]
+	mi := &file_coordv1_view_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3614,7 @@ func (x *GetLoginResponse) String() string {
 func (*GetLoginResponse) ProtoMessage() {}
 
 func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[43]
+	mi := &file_coordv1_view_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3627,7 @@ func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginResponse.ProtoReflect.Descriptor instead.
 func (*GetLoginResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{43}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetLoginResponse) GetLogin() string {
@@ -3700,7 +3845,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x05reset\x18\x02 \x01(\bR\x05reset\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12-\n" +
 	"\blistings\x18\x04 \x03(\v2\x11.coord.v1.ListingR\blistings\x12\x18\n" +
-	"\apartial\x18\x05 \x01(\bR\apartial\"\xc4\x01\n" +
+	"\apartial\x18\x05 \x01(\bR\apartial\"\xeb\x01\n" +
 	"\aListing\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -3708,8 +3853,18 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x06places\x18\x04 \x03(\v2\x0f.coord.v1.PlaceR\x06places\x12\x1f\n" +
 	"\vplace_count\x18\x05 \x01(\x03R\n" +
 	"placeCount\x12\x12\n" +
-	"\x04path\x18\x06 \x01(\fR\x04pathB\b\n" +
-	"\x06_limit\"}\n" +
+	"\x04path\x18\x06 \x01(\fR\x04path\x12%\n" +
+	"\x05share\x18\a \x01(\v2\x0f.coord.v1.ShareR\x05shareB\b\n" +
+	"\x06_limit\"j\n" +
+	"\x05Share\x12\x16\n" +
+	"\x06shards\x18\x01 \x01(\x05R\x06shards\x12/\n" +
+	"\aworkers\x18\x02 \x03(\v2\x15.coord.v1.ShareWorkerR\aworkers\x12\x18\n" +
+	"\aunowned\x18\x03 \x03(\x05R\aunowned\"q\n" +
+	"\vShareWorker\x12\x1a\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12\x16\n" +
+	"\x06shards\x18\x03 \x03(\x05R\x06shards\x12\x1a\n" +
+	"\bstopping\x18\x04 \x01(\bR\bstopping\"}\n" +
 	"\fBreakRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12'\n" +
 	"\x0fcreate_revision\x18\x02 \x01(\x03R\x0ecreateRevision\x12\x16\n" +
@@ -3831,7 +3986,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -3861,29 +4016,31 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*ObservePlacesRequest)(nil),        // 25: coord.v1.ObservePlacesRequest
 	(*ObservePlacesResponse)(nil),       // 26: coord.v1.ObservePlacesResponse
 	(*Listing)(nil),                     // 27: coord.v1.Listing
-	(*BreakRequest)(nil),                // 28: coord.v1.BreakRequest
-	(*BreakResponse)(nil),               // 29: coord.v1.BreakResponse
-	(*ListJobsRequest)(nil),             // 30: coord.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),            // 31: coord.v1.ListJobsResponse
-	(*Job)(nil),                         // 32: coord.v1.Job
-	(*JobRun)(nil),                      // 33: coord.v1.JobRun
-	(*GetUsageRequest)(nil),             // 34: coord.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),            // 35: coord.v1.GetUsageResponse
-	(*Folder)(nil),                      // 36: coord.v1.Folder
-	(*LimitRequest)(nil),                // 37: coord.v1.LimitRequest
-	(*LimitResponse)(nil),               // 38: coord.v1.LimitResponse
-	(*GetRetentionRequest)(nil),         // 39: coord.v1.GetRetentionRequest
-	(*SetRetentionRequest)(nil),         // 40: coord.v1.SetRetentionRequest
-	(*RetentionResponse)(nil),           // 41: coord.v1.RetentionResponse
-	(*AutoCompaction)(nil),              // 42: coord.v1.AutoCompaction
-	(*GetLoginRequest)(nil),             // 43: coord.v1.GetLoginRequest
-	(*GetLoginResponse)(nil),            // 44: coord.v1.GetLoginResponse
-	nil,                                 // 45: coord.v1.MemberState.HeardFormatsEntry
-	nil,                                 // 46: coord.v1.MemberState.ReachesEntry
-	nil,                                 // 47: coord.v1.RetentionResponse.MembersEntry
-	(*etcdserverpb.StatusResponse)(nil), // 48: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 49: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 50: coord.v1.Place
+	(*Share)(nil),                       // 28: coord.v1.Share
+	(*ShareWorker)(nil),                 // 29: coord.v1.ShareWorker
+	(*BreakRequest)(nil),                // 30: coord.v1.BreakRequest
+	(*BreakResponse)(nil),               // 31: coord.v1.BreakResponse
+	(*ListJobsRequest)(nil),             // 32: coord.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),            // 33: coord.v1.ListJobsResponse
+	(*Job)(nil),                         // 34: coord.v1.Job
+	(*JobRun)(nil),                      // 35: coord.v1.JobRun
+	(*GetUsageRequest)(nil),             // 36: coord.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),            // 37: coord.v1.GetUsageResponse
+	(*Folder)(nil),                      // 38: coord.v1.Folder
+	(*LimitRequest)(nil),                // 39: coord.v1.LimitRequest
+	(*LimitResponse)(nil),               // 40: coord.v1.LimitResponse
+	(*GetRetentionRequest)(nil),         // 41: coord.v1.GetRetentionRequest
+	(*SetRetentionRequest)(nil),         // 42: coord.v1.SetRetentionRequest
+	(*RetentionResponse)(nil),           // 43: coord.v1.RetentionResponse
+	(*AutoCompaction)(nil),              // 44: coord.v1.AutoCompaction
+	(*GetLoginRequest)(nil),             // 45: coord.v1.GetLoginRequest
+	(*GetLoginResponse)(nil),            // 46: coord.v1.GetLoginResponse
+	nil,                                 // 47: coord.v1.MemberState.HeardFormatsEntry
+	nil,                                 // 48: coord.v1.MemberState.ReachesEntry
+	nil,                                 // 49: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 50: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 51: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 52: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
@@ -3892,17 +4049,17 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	8,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
 	7,  // 4: coord.v1.Observer.disk:type_name -> coord.v1.DiskState
 	5,  // 5: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	48, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	49, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	50, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	51, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 8: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
 	23, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
 	10, // 10: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	45, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	47, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
 	9,  // 12: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
 	8,  // 13: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
-	42, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
+	44, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
 	7,  // 15: coord.v1.MemberState.disk:type_name -> coord.v1.DiskState
-	46, // 16: coord.v1.MemberState.reaches:type_name -> coord.v1.MemberState.ReachesEntry
+	48, // 16: coord.v1.MemberState.reaches:type_name -> coord.v1.MemberState.ReachesEntry
 	6,  // 17: coord.v1.MemberState.certificates:type_name -> coord.v1.Validity
 	11, // 18: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
 	18, // 19: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
@@ -3913,45 +4070,47 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	24, // 24: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
 	27, // 25: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
 	0,  // 26: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	50, // 27: coord.v1.Listing.places:type_name -> coord.v1.Place
-	32, // 28: coord.v1.ListJobsResponse.jobs:type_name -> coord.v1.Job
-	33, // 29: coord.v1.Job.runs:type_name -> coord.v1.JobRun
-	36, // 30: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	47, // 31: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
-	42, // 32: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
-	1,  // 33: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	14, // 34: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	16, // 35: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	12, // 36: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
-	19, // 37: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	21, // 38: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	39, // 39: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
-	40, // 40: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
-	43, // 41: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
-	25, // 42: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	28, // 43: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	30, // 44: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
-	34, // 45: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	37, // 46: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 47: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	15, // 48: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	17, // 49: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	13, // 50: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
-	20, // 51: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	22, // 52: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	41, // 53: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
-	41, // 54: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
-	44, // 55: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
-	26, // 56: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	29, // 57: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	31, // 58: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
-	35, // 59: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	38, // 60: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	47, // [47:61] is the sub-list for method output_type
-	33, // [33:47] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	52, // 27: coord.v1.Listing.places:type_name -> coord.v1.Place
+	28, // 28: coord.v1.Listing.share:type_name -> coord.v1.Share
+	29, // 29: coord.v1.Share.workers:type_name -> coord.v1.ShareWorker
+	34, // 30: coord.v1.ListJobsResponse.jobs:type_name -> coord.v1.Job
+	35, // 31: coord.v1.Job.runs:type_name -> coord.v1.JobRun
+	38, // 32: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
+	49, // 33: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	44, // 34: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
+	1,  // 35: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	14, // 36: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	16, // 37: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	12, // 38: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
+	19, // 39: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	21, // 40: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	41, // 41: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
+	42, // 42: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
+	45, // 43: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
+	25, // 44: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	30, // 45: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	32, // 46: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
+	36, // 47: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	39, // 48: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 49: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	15, // 50: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	17, // 51: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	13, // 52: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
+	20, // 53: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	22, // 54: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	43, // 55: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	43, // 56: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	46, // 57: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
+	26, // 58: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	31, // 59: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	33, // 60: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
+	37, // 61: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	40, // 62: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	49, // [49:63] is the sub-list for method output_type
+	35, // [35:49] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -3963,15 +4122,15 @@ func file_coordv1_view_proto_init() {
 	file_coordv1_view_proto_msgTypes[4].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[18].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[26].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[36].OneofWrappers = []any{}
-	file_coordv1_view_proto_msgTypes[39].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[38].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[41].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   47,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

@@ -17,8 +17,9 @@ import (
 // lockSampleInterval is out of step with cron. Otherwise each sample could miss the waiters that come once a minute.
 const lockSampleInterval = 53 * time.Second
 
-// lockSampler exports how many hold and wait for locks and semaphores, without their names. It leaves out elections and
-// the locks of jobs, whose waiters are standbys. Only the leader takes samples, and a scrape reads the latest one.
+// lockSampler exports how many hold and wait for locks and semaphores, and how many shards have no owner, without their names.
+// It leaves out elections and the locks of jobs, whose waiters are standbys. Only the leader takes samples, and a scrape reads
+// the latest one.
 type lockSampler struct {
 	*service
 	latest atomic.Pointer[lockSample]
@@ -28,7 +29,7 @@ type lockSampler struct {
 }
 
 // lockSample has the values of the metrics.
-type lockSample struct{ holders, waiters, blockedSeconds float64 }
+type lockSample struct{ holders, waiters, blockedSeconds, unownedShards float64 }
 
 func newLockSampler(s *service) *lockSampler {
 	sampler := &lockSampler{service: s, seed: maphash.MakeSeed()}
@@ -44,6 +45,8 @@ func (s *lockSampler) collectors() []prometheus.Collector {
 			"Number of waiters for locks and semaphores, without jobs and those that queue inside a client; on the leader."),
 		maintenance.Gauge("coordd_lock_blocked_seconds", func() float64 { return s.current().blockedSeconds },
 			"Longest time for which a lock or semaphore that has waiters has kept the same holders, without jobs; on the leader."),
+		maintenance.Gauge("coordd_unowned_shards", func() float64 { return s.current().unownedShards },
+			"Number of shards that no worker holds, of names that have workers, without those that are just moving; on the leader."),
 	}
 }
 
@@ -67,7 +70,7 @@ func (s *lockSampler) run(ctx context.Context) {
 		sample, err := s.sample(ctx)
 		if err != nil && ctx.Err() == nil {
 			s.Logger.Warn("cannot count the holders of locks, so a stuck lock raises no alert", "error", err)
-			sample = lockSample{math.NaN(), math.NaN(), math.NaN()}
+			sample = lockSample{math.NaN(), math.NaN(), math.NaN(), math.NaN()}
 		}
 		s.latest.Store(&sample)
 	}
@@ -78,7 +81,7 @@ func (s *lockSampler) run(ctx context.Context) {
 func (s *lockSampler) sample(ctx context.Context) (lockSample, error) {
 	var sample lockSample
 	now, tenures := s.Now(), make(map[uint64]time.Time, len(s.tenures))
-	err := s.scanLocks(ctx, func(places []recipes.Place, isShard bool) {
+	shared, err := s.scanLocks(ctx, func(places []recipes.Place, isShard bool) {
 		holders := countHolders(places)
 		sample.holders += float64(holders)
 		sample.waiters += float64(len(places) - holders)
@@ -101,6 +104,12 @@ func (s *lockSampler) sample(ctx context.Context) (lockSample, error) {
 	if err != nil {
 		return lockSample{}, err
 	}
+
+	unowned, err := s.countUnownedShards(ctx, shared)
+	if err != nil {
+		return lockSample{}, err
+	}
+	sample.unownedShards = float64(unowned)
 
 	s.tenures = tenures
 	return sample, nil

@@ -25,7 +25,9 @@ func (r *harness) lockMetrics(t *testing.T) lockSample {
 	for _, family := range families {
 		values[family.GetName()] = family.GetMetric()[0].GetGauge().GetValue()
 	}
-	return lockSample{values["coordd_lock_holders"], values["coordd_lock_waiters"], values["coordd_lock_blocked_seconds"]}
+	return lockSample{
+		values["coordd_lock_holders"], values["coordd_lock_waiters"], values["coordd_lock_blocked_seconds"], values["coordd_unowned_shards"],
+	}
 }
 
 func TestMetricsShowALockThatKeepsItsHolders(t *testing.T) {
@@ -89,7 +91,7 @@ func TestSemaphoreIsBlockedOnlyWhileAllHoldersStay(t *testing.T) {
 		before := r.lockMetrics(t)
 		testenv.Must(t, second.Unlock(ctx))
 		time.Sleep(lockSampleInterval)
-		if after := r.lockMetrics(t); before != (lockSample{2, 2, lockSampleInterval.Seconds()}) || after != (lockSample{2, 1, 0}) {
+		if after := r.lockMetrics(t); before != (lockSample{2, 2, lockSampleInterval.Seconds(), 0}) || after != (lockSample{2, 1, 0, 0}) {
 			t.Errorf("the metrics are %+v before one of the holders leaves, and %+v after that", before, after)
 		}
 	})

@@ -48,26 +48,34 @@ type lockVisitor func(places []recipes.Place, isShard bool)
 
 // scanLocks calls visit with the places of each semaphore and lock that has some, except for the locks of jobs. The places
 // of a simple lock have only a key, a revision and a state. Different locks may be read at different revisions.
-func (s *service) scanLocks(ctx context.Context, visit lockVisitor) error {
+//
+// It returns the names that workers may be sharing.
+func (s *service) scanLocks(ctx context.Context, visit lockVisitor) (shared []string, err error) {
 	scan := lockScan{store: s.Store, visit: visit, seen: map[string]bool{}}
 	if err := scan.ownLayout(ctx); err != nil {
-		return fmt.Errorf("read the keys of locks: %w", err)
+		return nil, fmt.Errorf("read the keys of locks: %w", err)
 	}
 	if err := scan.etcdLayout(ctx); err != nil {
-		return fmt.Errorf("read the keys of locks in etcd's layout: %w", err)
+		return nil, fmt.Errorf("read the keys of locks in etcd's layout: %w", err)
 	}
 
 	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxLockScanBytes, errScanTooLarge)})
 	defer client.Close()
 	for names := range slices.Chunk(scan.notSimple, namesPerList) {
 		if err := scan.list(ctx, client, lockKind, names); err != nil {
-			return fmt.Errorf("list locks: %w", err)
+			return nil, fmt.Errorf("list locks: %w", err)
 		}
 	}
 	if err := scan.list(ctx, client, semaphoreKind, nil); err != nil {
-		return fmt.Errorf("list semaphores: %w", err)
+		return nil, fmt.Errorf("list semaphores: %w", err)
 	}
-	return nil
+
+	for lock := range scan.seen {
+		if name, ok := sharedName(lock); ok {
+			shared = append(shared, name)
+		}
+	}
+	return shared, nil
 }
 
 // ownLayout goes through the locks that have keys below the prefix of recipes.
@@ -202,5 +210,5 @@ func (s *lockScan) list(ctx context.Context, client *clientv3.Client, kind recip
 func (s *lockScan) isShard(name string) bool {
 	parent, number := path.Split(name)
 	_, err := strconv.Atoi(number)
-	return err == nil && s.seen[parent+"workers"]
+	return err == nil && s.seen[parent+workersLock]
 }

@@ -82,7 +82,8 @@ func TestScanAgreesWithTheListOfLocks(t *testing.T) {
 			t.Fatalf("the store has only %d locks", len(want))
 		}
 
-		testenv.Must(t, (&service{Server: r.server}).scanLocks(ctx, func(places []recipes.Place, _ bool) { want[outline(places)]-- }))
+		_, err := (&service{Server: r.server}).scanLocks(ctx, func(places []recipes.Place, _ bool) { want[outline(places)]-- })
+		testenv.Must(t, err)
 		maps.DeleteFunc(want, func(_ string, missing int) bool { return missing == 0 })
 		if len(want) > 0 {
 			t.Errorf("the scan lacks the locks with 1, and invents those with -1: %v", want)

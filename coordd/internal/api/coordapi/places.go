@@ -130,6 +130,9 @@ func partOf(l *coordv1.Listing, mayRead func(prefix string) bool) *coordv1.Listi
 	if all {
 		part.Limit = l.Limit
 	}
+	if l.Share != nil && mayRead(strings.TrimSuffix(string(l.Path), workersLock)) { // the prefix of all its locks
+		part.Share = l.Share
+	}
 	for _, p := range l.Places {
 		if !(all && strings.HasPrefix(string(p.Key), below) || mayRead(string(p.Key))) {
 			continue

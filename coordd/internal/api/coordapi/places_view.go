@@ -101,6 +101,12 @@ func (s *service) readAll(ctx context.Context) (contenderView, error) {
 			}
 		}
 	}
+
+	// Without the summaries, the list still has the lock of each shard.
+	locks := kinds[slices.IndexFunc(kinds, func(of recipes.KindListing) bool { return of.Kind == lockKind })]
+	if err := addShares(ctx, client, locks.Listings, view); err != nil && !errors.Is(err, errTooManyContenders) {
+		return view, err
+	}
 	return view, nil
 }
 

@@ -9,6 +9,7 @@ import {findings, problemsOn} from "./problems.js";
 import {go, link} from "./route.js";
 import {fromText, label, name as keyName, typed, typedLabel} from "./bytes.js";
 import {viewerRole} from "./reserved.js";
+import {shareCard, summarizedIn} from "./shares.js";
 import {begin, empty, grant, hint, listen, load, refused} from "./state.js";
 import {events, get, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
@@ -52,9 +53,16 @@ export function show(main, {place, options}) {
     return ++answers;
   }
 
-  const matching = () => [...listings.entries()].filter(([, {kind, name}]) => name.includes(typedLabel(wanted)) && (!options.kind || kind === options.kind))
-    .filter(([, listing]) => wanted || options.kind || !isOpenLatch(listing)) // they remain until somebody deletes them
-    .sort(([, a], [, b]) => a.name < b.name ? -1 : 1);
+  // A search for "mail/" shows each lock of the shared name "mail". Otherwise its summary stands for them.
+  const showsShards = () => wanted.includes("/");
+
+  function matching() {
+    const isSummarized = summarizedIn([...listings.values()]);
+    return [...listings.entries()].filter(([, {kind, name}]) => name.includes(typedLabel(wanted)) && (!options.kind || kind === options.kind))
+      .filter(([, listing]) => wanted || options.kind || !isOpenLatch(listing)) // they remain until somebody deletes them
+      .filter(([, listing]) => showsShards() || !isSummarized(listing))
+      .sort(([, a], [, b]) => a.name < b.name ? -1 : 1);
+  }
 
   // The times of a holder never change, so the page asks once for each.
   const times = load(async (known) => {
@@ -79,7 +87,9 @@ export function show(main, {place, options}) {
 
   function cards(found) {
     if (found.length === 0) return nothing(wanted || options.kind ? listings.size : 0, partial);
-    return [found.slice(0, most).map(([id, listing]) => card(id, listing, times.value, open, draw)),
+    const summaries = found.filter(([, {share}]) => share).slice(0, most).map(([id, {name, share}]) => shareCard(id, name, share));
+    const locks = found.slice(0, most).filter(([, {share}]) => showsShards() || !share);
+    return [summaries, locks.map(([id, listing]) => card(id, listing, times.value, open, draw)),
       partial && el("p", {class: "note"}, `There may be others: ${user()} may not read all keys.`),
       found.length > most && button(`Show more of ${count(found.length)}`, () => {
         most += shownAtFirst;
