@@ -261,6 +261,14 @@ groups:
         annotations:
           summary: Clients wait for a lock or semaphore that has kept the same holders for {{ $value | humanizeDuration }}
           action: coordctl locks shows the host and process of each holder. Look for an old one with waiters, and see docs/guides/stuck-lock.md.
+      - alert: CoorddShardsUnowned
+        # The metric leaves out shards that are just moving. The window spans a change of the leader, which samples once a minute.
+        expr: max without (instance) (max_over_time(coordd_unowned_shards[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Shards have had no owner for five minutes ({{ $value }} in total)"
+          action: coordctl locks lists the unowned shards at its end. Look for another program that holds their locks, and at the logs of the workers.
       # Only the leader reports jobs and services, so these alerts drop the instance. Names need --metrics extensive.
       - alert: CoorddJobFailed
         expr: max without (instance) (coordd_jobs_failed) > 0

@@ -22,7 +22,9 @@ var trends = []string{
 }
 
 // onlyInMetrics are the alerts about what a member or an agent tells only to Prometheus.
-var onlyInMetrics = []string{"CoorddFewFileDescriptors", "CoorddJobsNotChecked", "CoorddLockStuck", "RebootUpdatesOverdue"}
+var onlyInMetrics = []string{
+	"CoorddFewFileDescriptors", "CoorddJobsNotChecked", "CoorddLockStuck", "CoorddShardsUnowned", "RebootUpdatesOverdue",
+}
 
 type alert struct {
 	Alert, Expr string

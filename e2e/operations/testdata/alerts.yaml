@@ -248,6 +248,22 @@ tests:
               summary: Clients wait for a lock or semaphore that has kept the same holders for 1h 2m 0s
               action: coordctl locks shows the host and process of each holder. Look for an old one with waiters, and see docs/guides/stuck-lock.md.
       - {eval_time: 76m, alertname: CoorddLockStuck}
+  # Single samples find unowned shards at minutes 2 and 8. From minute 20 on they stay, and member b becomes the leader at minute 22.
+  - interval: 1m
+    input_series:
+      - {series: 'coordd_unowned_shards{instance="a"}', values: '0 0 8 0x4 8 0x10 3 3 0x20'}
+      - {series: 'coordd_unowned_shards{instance="b"}', values: '0x22 3x7 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CoorddShardsUnowned}
+      - {eval_time: 10m, alertname: CoorddShardsUnowned}
+      - eval_time: 26m
+        alertname: CoorddShardsUnowned
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Shards have had no owner for five minutes (3 in total)
+              action: coordctl locks lists the unowned shards at its end. Look for another program that holds their locks, and at the logs of the workers.
+      - {eval_time: 34m, alertname: CoorddShardsUnowned}
   # Member a is down. At minute 5 member b stops too, and from minute 10 on it waits for its cluster.
   - interval: 1m
     input_series:

@@ -64,7 +64,7 @@ var ownAlerts = []string{
 	"RebootOverdue", "RebootTriggerFails", "RebootRefused", "RebootAgentCutOff",
 	"RebootRolloutFailed", "RebootMachineUnhealthy", "RebootMachineLost", "RebootBlockedByService", "RebootUpdatesOverdue",
 	"CoorddJobFailed", "CoorddJobOverdue", "CoorddJobsNotChecked", "CoorddServiceWithoutLeader",
-	"CoorddServiceCleanupFailed", "CoorddLockStuck",
+	"CoorddServiceCleanupFailed", "CoorddLockStuck", "CoorddShardsUnowned",
 }
 
 // isExempt reports whether an alert is one of ours that the setting only does not spell out.
