@@ -24,11 +24,14 @@ go() {
 }
 example first-shards 'go mod init'
 
-# sends_all: waits until each shard has sent further rows.
-sends_all() {
+# The lock "mail" itself is free, so the summary of its shards exits with 1.
+coordctl() { command coordctl "$@" || [ "$? $*" = '1 locks mail' ]; }
+
+# sends SHARDS: waits until so many shards have sent further rows.
+sends() {
 	local before
 	before=$(psql -Atc 'SELECT coalesce(max(n), 0) FROM sent')
-	await "psql -Atc 'SELECT count(DISTINCT shard) FROM sent WHERE n > $before' | grep -x 10"
+	await "psql -Atc 'SELECT count(DISTINCT shard) FROM sent WHERE n > $before' | grep -x $1"
 }
 # holding WORKERS: waits until so many workers are registered, all shards are held, and nobody waits.
 holding() { await "coordctl locks >locks && ! grep waiting locks && grep -c holding locks | grep -x $((10 + $1))"; }
@@ -38,27 +41,34 @@ example first-shards 'start() {'
 holding 5
 sleep 2 # for a worker that has come late
 holding 5
-example first-shards 'coordctl locks'
-example first-shards 'shares() {'
-sends_all
+example first-shards 'worker  3s'
+sends 10
+
+example first-shards 'ADD CONSTRAINT poison'
+await 'grep poison workers.log'
+example first-shards 'grep -m1 poison'
+sends 9
+holding 5
+example first-shards 'DROP CONSTRAINT poison'
+sends 10
 
 example first-shards 'for name in ada bob cyd dan eve; do kill'
 holding 5
-sends_all
+sends 10
 
 example first-shards 'kill -KILL'
 holding 3
-example first-shards 'sleep 12; shares'
-sends_all
+example first-shards 'sleep 12; coordctl locks mail'
+sends 10
 example first-shards 'kill -CONT'
-await 'shares | has bob'
+await 'coordctl locks mail | has bob'
 
 example first-shards 'kill %coordd; wait'
 await "psql -Atc 'SELECT count(*) > 200 FROM outbox' | has t"
 example first-shards 'coordd 2>>coordd.log'
-sends_all
-await "shares | awk '{ print \$1 }' | sort | xargs | has '2 2 3 3'"
-example first-shards 'shares | awk'
+sends 10
+await "coordctl locks mail | grep -o '[0-9]* shards:' | xargs | has '3 shards: 3 shards: 2 shards: 2 shards:'"
+example first-shards 'worker  9s'
 
 example first-shards 'touch stop'
 sleep 1
