@@ -39,17 +39,15 @@ holding() { await "coordctl locks >locks && ! grep waiting locks && grep -c hold
 await 'coordctl endpoint health'
 example first-shards 'start() {'
 holding 5
-sleep 2 # for a worker that has come late
-holding 5
-example first-shards 'worker  3s'
+example first-shards 'sleep 3; coordctl locks mail'
 sends 10
 
-example first-shards 'ADD CONSTRAINT poison'
+example first-shards 'psql -qc "ALTER TABLE sent ADD'
 await 'grep poison workers.log'
-example first-shards 'grep -m1 poison'
+example first-shards 'sleep 2; grep'
 sends 9
 holding 5
-example first-shards 'DROP CONSTRAINT poison'
+example first-shards 'psql -qc "ALTER TABLE sent DROP'
 sends 10
 
 example first-shards 'for name in ada bob cyd dan eve; do kill'
@@ -68,7 +66,7 @@ await "psql -Atc 'SELECT count(*) > 200 FROM outbox' | has t"
 example first-shards 'coordd 2>>coordd.log'
 sends 10
 await "coordctl locks mail | grep -o '[0-9]* shards:' | xargs | has '3 shards: 3 shards: 2 shards: 2 shards:'"
-example first-shards 'worker  9s'
+example first-shards 'coordctl locks mail'
 
 example first-shards 'touch stop'
 sleep 1
