@@ -40,8 +40,8 @@ type Locker struct {
 	Notify *func(Event)
 	// GracePeriod is how long the work has to stop when the store does not answer: its context ends this long before
 	// another client can get the lock. It may be up to half of the TTL. Zero means a tenth of the TTL, and at most one
-	// second. The work then survives only shorter outages, so raise TTLSeconds by the same amount. A grace period does
-	// not help a process that is paused, or whose lock an operator breaks.
+	// second. With a longer grace period, the work survives only shorter outages, so raise TTLSeconds by the same amount.
+	// A grace period does not help a process that is paused, or whose lock an operator breaks.
 	GracePeriod time.Duration
 	// RetryFailedShards keeps Share running when its function returns an error or panics. The worker keeps the shard's
 	// lock, logs the shard and the cause, sends Notify an Event with the state Retrying, and calls the function again. The

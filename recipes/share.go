@@ -15,8 +15,8 @@ package recipes
 //
 // A worker follows a new plan only after settleTime. If the workers change more often than that, as in a quick deploy, each
 // change can pass a free shard on to a worker that is still waiting. So a shard that has been free for settleTime is adopted at
-// the next change. Without a further change, its planned owner takes it. Either way, it is free for at most twice settleTime,
-// as long as one worker remains that has seen its release.
+// the next change. Without a further change, its planned owner takes it. Either way, a released shard is free for about twice
+// settleTime at most, provided that the adopter is alive and has seen the release. Otherwise a later change picks another one.
 //
 // Why a shard has one owner
 //

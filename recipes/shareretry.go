@@ -12,11 +12,12 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// Bounds of the backoff between the attempts on a shard. It doubles with each failure, and starts over after an attempt that
-// has run for longer than the maximum.
+// The backoff between the attempts on a shard doubles with each failure. It starts over after an attempt that has run for
+// longer than healthyAttempt, so that occasional errors do not add up to long pauses.
 const (
 	minShardBackoff = 200 * time.Millisecond
 	maxShardBackoff = 30 * time.Second
+	healthyAttempt  = 10 * time.Second
 )
 
 // workUntilStopped implements Locker.RetryFailedShards. It calls the function again after each error or panic, and returns
@@ -33,7 +34,7 @@ func (c *shareCall) workUntilStopped(ctx context.Context, shard int, hold *Hold,
 			return
 		}
 
-		if took > maxShardBackoff {
+		if took > healthyAttempt {
 			backoff = 0
 		}
 		backoff = min(max(2*backoff, minShardBackoff), maxShardBackoff)

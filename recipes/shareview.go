@@ -27,12 +27,12 @@ type shareView struct {
 	mu       sync.Mutex     // guards the rest
 	workers  []shareEntry   // oldest first
 	queues   [][]shareEntry // by shard; each has its holder first
-	releases []shardRelease // by shard; zero until the worker has seen a key leave its queue
+	releases []shardRelease // by shard
 }
 
 // shardRelease is the last deletion of a key in the queue of a shard. If the queue is empty, the shard has been free since then.
 type shardRelease struct {
-	revision int64
+	revision int64 // 0 if the worker has seen no deletion since it loaded the view
 	seen     time.Time
 }
 
@@ -67,6 +67,11 @@ func (v *shareView) load(ctx context.Context, read reader) (revision int64, err 
 	v.workers, v.queues = nil, make([][]shareEntry, v.shards)
 	for _, kv := range kvs {
 		v.add(kv)
+	}
+
+	// Workers that start together get an extra settleTime to take their shards.
+	for shard := range v.releases {
+		v.releases[shard] = shardRelease{seen: time.Now().Add(settleTime)}
 	}
 	return resp.Header.Revision, nil
 }
@@ -194,9 +199,14 @@ func (v *shareView) registered() []shareEntry {
 //
 // Each such shard has one adopter, so that the workers do not all queue for it. It is one of the workers that registered before
 // the release, because only they know how long the shard has been free. They all saw the same revision, so they agree.
+// If there is no such worker, as for a shard that has never had an owner, the oldest worker adopts it.
 func (v *shareView) overdueFor(worker clientv3.LeaseID) (shards []int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
+	if len(v.workers) == 0 { // the worker's own registration is gone, so it is about to end
+		return nil
+	}
 
 	for shard, release := range v.releases {
 		if len(v.queues[shard]) > 0 || time.Since(release.seen) <= settleTime {
@@ -207,7 +217,8 @@ func (v *shareView) overdueFor(worker clientv3.LeaseID) (shards []int) {
 		})
 
 		// The revision varies the choice, so that a shard does not always go to the worker that a deploy stops next.
-		if witnesses > 0 && v.workers[(int64(shard)+release.revision)%int64(witnesses)].lease == worker {
+		adopter := (int64(shard) + release.revision) % int64(max(witnesses, 1))
+		if v.workers[adopter].lease == worker {
 			shards = append(shards, shard)
 		}
 	}

@@ -87,3 +87,17 @@ func TestCalmDeployMovesEachShardOnce(t *testing.T) {
 		}
 	})
 }
+
+// Each plan gives the highest free shards to the newest worker, which still waits for further ones.
+func TestStaggeredStartLeavesNoShardWithoutAnOwnerForLong(t *testing.T) {
+	inTeam(t, 160, func(m *team) {
+		for i := range 4 {
+			m.start(fmt.Sprint("w", i), untilStopped)
+			time.Sleep(rebalance / 4)
+		}
+
+		if started := slices.Compact(m.takeStarts()); len(started) != m.shards {
+			m.Errorf("only %d of %d shards have had an owner", len(started), m.shards)
+		}
+	})
+}

@@ -126,7 +126,7 @@ func TestFailingShardKeepsItsLockAndBacksOff(t *testing.T) {
 		var lastEnd time.Time
 		var last context.Context
 		var first fence.Token
-		const longAttempt = 15 // it runs for a minute
+		const longAttempt = 15 // it runs for 20 s
 		m.start("w", func(ctx context.Context, _ int, token fence.Token) error {
 			if last == nil {
 				first = token
@@ -141,7 +141,7 @@ func TestFailingShardKeepsItsLockAndBacksOff(t *testing.T) {
 			}
 
 			if len(pauses.all()) == longAttempt {
-				time.Sleep(time.Minute)
+				time.Sleep(20 * time.Second)
 			}
 			last, lastEnd = ctx, time.Now()
 			return errPoison
@@ -154,7 +154,7 @@ func TestFailingShardKeepsItsLockAndBacksOff(t *testing.T) {
 			m.Errorf("the pauses must grow to at most 30 s: %v", all)
 		}
 		if all[longAttempt] > time.Second {
-			m.Errorf("after an attempt that has worked for a minute, the pause is %v", all[longAttempt])
+			m.Errorf("after an attempt that has worked for a while, the pause is %v", all[longAttempt])
 		}
 	})
 }
