@@ -267,7 +267,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Shards have had no owner for five minutes ({{ $value }} in total)"
+          summary: "Shards have had no owner for several minutes ({{ $value }} in total)"
           action: coordctl locks lists the unowned shards at its end. Look for another program that holds their locks, and at the logs of the workers.
       # Only the leader reports jobs and services, so these alerts drop the instance. Names need --metrics extensive.
       - alert: CoorddJobFailed

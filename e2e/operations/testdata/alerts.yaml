@@ -261,7 +261,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: Shards have had no owner for five minutes (3 in total)
+              summary: Shards have had no owner for several minutes (3 in total)
               action: coordctl locks lists the unowned shards at its end. Look for another program that holds their locks, and at the logs of the workers.
       - {eval_time: 34m, alertname: CoorddShardsUnowned}
   # Member a is down. At minute 5 member b stops too, and from minute 10 on it waits for its cluster.

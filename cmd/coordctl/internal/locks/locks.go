@@ -56,9 +56,9 @@ Below the locks come closed barriers, the rounds of double barriers, and latches
 A latch shows the operations that are done, and how many are missing. Open latches appear only by name or with --kind latch.
 With -w json, these three are in the fields barriers, rounds and latches.
 
-A name whose shards are shared by workers in Go has a summary at the end: the number of shards, each worker with its shards,
+A name that workers divide with recipes.Share has a summary at the end: the number of shards, each worker with its shards,
 and the shards without an owner. A worker that is "stopping" has left, but its work on some shards has not returned. With
--w json, the summary is in the field shares. It does not change the exit code, because the shards of mail are the locks
+-w json, the summary is in the field shares. "coordctl locks mail" still exits with 1, because the shards are the locks
 mail/0, mail/1 and so on, and the lock mail itself is free.
 
 The age is the time since the client began to wait, by the clock of its host.
@@ -170,7 +170,8 @@ func (q *contenderQuery) listToShow(r cli.Request) (listings, error) {
 	}
 	found.resolveUnknown(r)
 
-	if slices.Contains(q.kinds(), lockKind) {
+	// The format fields has no summaries, because scripts take each of its names for a lock.
+	if slices.Contains(q.kinds(), lockKind) && r.Format != "fields" {
 		found.Shares, err = readShares(r, found.Listings)
 	}
 	return found, err

@@ -28,7 +28,7 @@ func readShares(r cli.Request, listed []listing) (found shares, err error) {
 
 	names := slices.Clone(r.Args)
 	for _, l := range listed {
-		if name, ok := strings.CutSuffix(l.Name, "/workers"); ok && len(r.Args) == 0 {
+		if name, ok := strings.CutSuffix(l.Name, "/workers"); ok && l.Kind == lockKind.Name && len(r.Args) == 0 {
 			names = append(names, name)
 		}
 	}
@@ -53,7 +53,6 @@ func (s shares) has(name string) bool {
 	return slices.ContainsFunc(s, func(state recipes.ShareState) bool { return state.Name == name })
 }
 
-// write writes the formats for people. The format fields has no summaries, because scripts take each of its names for a lock.
 func (s shares) write(t *output.Text, now time.Time) {
 	for _, state := range s {
 		name := t.Cell([]byte(state.Name))

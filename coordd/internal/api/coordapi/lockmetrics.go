@@ -46,7 +46,7 @@ func (s *lockSampler) collectors() []prometheus.Collector {
 		maintenance.Gauge("coordd_lock_blocked_seconds", func() float64 { return s.current().blockedSeconds },
 			"Longest time for which a lock or semaphore that has waiters has kept the same holders, without jobs; on the leader."),
 		maintenance.Gauge("coordd_unowned_shards", func() float64 { return s.current().unownedShards },
-			"Number of shards that no worker holds, of names that have workers, without those that are just moving; on the leader."),
+			"Number of shards that have had no owner for three seconds, although their name has workers; on the leader."),
 	}
 }
 
@@ -105,13 +105,14 @@ func (s *lockSampler) sample(ctx context.Context) (lockSample, error) {
 		return lockSample{}, err
 	}
 
-	unowned, err := s.countUnownedShards(ctx, shared)
-	if err != nil {
-		return lockSample{}, err
-	}
-	sample.unownedShards = float64(unowned)
-
 	s.tenures = tenures
+
+	unowned, err := s.countUnownedShards(ctx, shared)
+	sample.unownedShards = float64(unowned)
+	if err != nil && ctx.Err() == nil {
+		s.Logger.Warn("cannot count the shards without an owner, so they raise no alert", "error", err)
+		sample.unownedShards = math.NaN()
+	}
 	return sample, nil
 }
 

@@ -102,12 +102,8 @@ func (s *service) readAll(ctx context.Context) (contenderView, error) {
 		}
 	}
 
-	// Without the summaries, the list still has the lock of each shard.
 	locks := kinds[slices.IndexFunc(kinds, func(of recipes.KindListing) bool { return of.Kind == lockKind })]
-	if err := addShares(ctx, client, locks.Listings, view); err != nil && !errors.Is(err, errTooManyContenders) {
-		return view, err
-	}
-	return view, nil
+	return view, addShares(ctx, client, locks.Listings, view)
 }
 
 // The kinds that recipes.ListKinds knows besides those of recipes.Kinds.

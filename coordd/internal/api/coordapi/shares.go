@@ -2,6 +2,8 @@ package coordapi
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -20,11 +22,34 @@ const (
 	workersLock = "workers"
 	// shardMoveTime is longer than a shard is free when it moves to another worker, even in a quick deploy.
 	shardMoveTime = 3 * time.Second
+	// maxReadShards limits the shards of all names in one sample or view. A single small key can claim 1,024 of them, so the
+	// limit on the bytes that are read does not bound the memory.
+	maxReadShards = 1 << 18
 )
+
+var errTooManyShards = errors.New("coordapi: the shared names have too many shards")
 
 // sharedName returns "mail" for the lock "mail/workers". Only recipes.ReadShare can tell whether that name really has workers.
 func sharedName(lock string) (name string, ok bool) {
 	return strings.CutSuffix(lock, "/"+workersLock)
+}
+
+// readShares returns the states of those names that have workers. After an error, it returns the states that it has read so far.
+func readShares(ctx context.Context, client *clientv3.Client, names []string) (map[string]recipes.ShareState, error) {
+	states, shards := map[string]recipes.ShareState{}, 0
+	for _, name := range names {
+		state, err := recipes.ReadShare(ctx, client, name)
+		if err != nil {
+			return states, err
+		}
+		if shards += state.Shards; shards > maxReadShards {
+			return states, errTooManyShards
+		}
+		if state.Shards > 0 {
+			states[name] = state
+		}
+	}
+	return states, nil
 }
 
 // countUnownedShards counts the shards of these names that have no owner, and still have none after shardMoveTime. During a long
@@ -33,30 +58,26 @@ func (s *service) countUnownedShards(ctx context.Context, names []string) (n int
 	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxLockScanBytes, errScanTooLarge)})
 	defer client.Close()
 
-	var incomplete []recipes.ShareState
-	for _, name := range names {
-		state, err := recipes.ReadShare(ctx, client, name)
-		if err != nil {
-			return 0, err
-		}
-		if len(state.Unowned) > 0 {
-			incomplete = append(incomplete, state)
-		}
+	before, err := readShares(ctx, client, names)
+	if err != nil {
+		return 0, err
 	}
-	if len(incomplete) == 0 {
+	maps.DeleteFunc(before, func(_ string, state recipes.ShareState) bool { return len(state.Unowned) == 0 })
+	if len(before) == 0 {
 		return 0, nil
 	}
 
 	if !retry.Sleep(ctx, shardMoveTime) {
 		return 0, ctx.Err()
 	}
-	for _, before := range incomplete {
-		now, err := recipes.ReadShare(ctx, client, before.Name)
-		if err != nil {
-			return 0, err
-		}
-		for _, shard := range now.Unowned {
-			if _, found := slices.BinarySearch(before.Unowned, shard); found {
+	after, err := readShares(ctx, client, slices.Collect(maps.Keys(before)))
+	if err != nil {
+		return 0, err
+	}
+
+	for name, state := range after {
+		for _, shard := range state.Unowned {
+			if _, found := slices.BinarySearch(before[name].Unowned, shard); found {
 				n++
 			}
 		}
@@ -64,23 +85,31 @@ func (s *service) countUnownedShards(ctx context.Context, names []string) (n int
 	return n, nil
 }
 
-// addShares adds the summary of each shared name to the listing of its workers.
+// addShares adds the summary of each shared name to the listing of its workers. If there are too many, the remaining names get
+// no summary, and the view still has the lock of each shard.
 func addShares(ctx context.Context, client *clientv3.Client, locks []recipes.Listing, view contenderView) error {
+	listings := map[string]*coordv1.Listing{} // by shared name
 	for _, lock := range locks {
 		name, ok := sharedName(lock.Name)
-		if !ok || view.listings[lock.Path] == nil {
+		if !ok {
 			continue
 		}
 
-		state, err := recipes.ReadShare(ctx, client, name)
-		if err != nil {
-			return err
-		}
-		if state.Shards > 0 {
-			view.listings[lock.Path].Share = shownShare(state)
+		// The path decides who may read the summary, so a path that only decodes to the same name must not get it.
+		ofPath := recipes.KindListing{Kind: lockKind, Prefixes: []string{lock.Path + "/"}}
+		if listing := view.listings[lock.Path]; listing != nil && ofPath.Covers(lock.Name) {
+			listings[name] = listing
 		}
 	}
-	return nil
+
+	states, err := readShares(ctx, client, slices.Sorted(maps.Keys(listings)))
+	for name, state := range states {
+		listings[name].Share = shownShare(state)
+	}
+	if errors.Is(err, errTooManyContenders) || errors.Is(err, errTooManyShards) {
+		return nil
+	}
+	return err
 }
 
 func shownShare(state recipes.ShareState) *coordv1.Share {

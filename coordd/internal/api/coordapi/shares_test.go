@@ -3,6 +3,7 @@ package coordapi
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"testing"
@@ -80,12 +81,38 @@ func TestMetricsCountNoShardsDuringADeploy(t *testing.T) {
 	})
 }
 
+func TestClaimedShardsExhaustNoMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newBubbleHarness(t, nil)
+		const shards, names = 1024, maxReadShards/1024 + 1
+		for i := range names {
+			r.Put(t, fmt.Sprintf("/coordd/locks/%d%%2Fworkers/q/r/%032x", i, i), fmt.Sprintf(`{"host": "web1", "shards": %d}`, shards))
+		}
+
+		time.Sleep(3 * lockSampleInterval / 2)
+		if got := r.lockMetrics(t); got.holders != names || !math.IsNaN(got.unownedShards) {
+			t.Errorf("the metrics are %+v, want all holders and an unknown number of shards", got)
+		}
+
+		view, err := (&service{Server: r.server}).readAll(t.Context())
+		testenv.Must(t, err)
+		summarized := 0
+		for _, listing := range view.listings {
+			summarized += int(listing.GetShare().GetShards())
+		}
+		if len(view.listings) != names || summarized != maxReadShards {
+			t.Errorf("the view has %d locks, and summarizes %d shards", len(view.listings), summarized)
+		}
+	})
+}
+
 // The summary tells who holds each shard, so the permission for the lock of the workers is not enough.
 func TestObserverSeesAShareOnlyIfItMayReadAllShards(t *testing.T) {
 	r := newHarness(t, nil)
 	const prefix, value = "/coordd/locks/mail%2F", `{"host": "web1", "identity": "ada", "shards": 3}`
 	r.Put(t, fmt.Sprintf("%sworkers/q/r/%032x", prefix, 1), value)
 	r.Put(t, fmt.Sprintf("%s1/q/w/%032x", prefix, 2), value)
+	r.Put(t, fmt.Sprintf("%sw%%6Frkers/q/r/%032x", prefix, 3), `{"host": "web2"}`) // another spelling of that name
 	r.EnableAuth(t)
 	_, alice := r.WithAlice(t)
 	seen := r.observePlaces(t, alice)
@@ -95,14 +122,16 @@ func TestObserverSeesAShareOnlyIfItMayReadAllShards(t *testing.T) {
 		testenv.Must(t, err)
 	}
 
-	grant(prefix + "workers/")
-	seen.await("lock mail/workers holding ")
-	if share := seen.all[prefix+"workers"].GetShare(); share != nil {
-		t.Errorf("alice may not read the shards, and sees %v", share)
+	grant(prefix + "w")
+	seen.await("lock mail/workers holding ", "lock mail/workers holding ")
+	for path, listing := range seen.all {
+		if listing.GetShare() != nil {
+			t.Errorf("alice may not read the shards, and sees %v at %s", listing.GetShare(), path)
+		}
 	}
 
 	grant(prefix)
-	seen.await("lock mail/1 holding ", "lock mail/workers holding ")
+	seen.await("lock mail/1 holding ", "lock mail/workers holding ", "lock mail/workers holding ")
 	share := seen.all[prefix+"workers"].GetShare()
 	if share.GetShards() != 3 || !slices.Equal(share.GetUnowned(), []int32{0, 2}) || len(share.GetWorkers()) != 1 {
 		t.Fatalf("the summary is %v", share)

@@ -88,7 +88,7 @@ export function show(main, {place, options}) {
   function cards(found) {
     if (found.length === 0) return nothing(wanted || options.kind ? listings.size : 0, partial);
     const summaries = found.filter(([, {share}]) => share).slice(0, most).map(([id, {name, share}]) => shareCard(id, name, share));
-    const locks = found.slice(0, most).filter(([, {share}]) => showsShards() || !share);
+    const locks = found.slice(0, most).filter(([, {share, places}]) => showsShards() || !share || places.some(isWaiting));
     return [summaries, locks.map(([id, listing]) => card(id, listing, times.value, open, draw)),
       partial && el("p", {class: "note"}, `There may be others: ${user()} may not read all keys.`),
       found.length > most && button(`Show more of ${count(found.length)}`, () => {
@@ -117,6 +117,7 @@ export function show(main, {place, options}) {
   draw();
 }
 
+const isWaiting = ({state}) => state === "PLACE_STATE_WAITING";
 const idOf = (place) => `${place.key} ${place.create_revision}`;
 
 function nothing(others, partial) {
@@ -136,7 +137,7 @@ function card(id, listing, times, open, redraw) {
   if (kind === "KIND_LATCH") return latchCard(id, heading, listing);
 
   const holding = places.filter(({state}) => state !== "PLACE_STATE_WAITING");
-  const waiting = places.filter(({state}) => state === "PLACE_STATE_WAITING");
+  const waiting = places.filter(isWaiting);
   const shown = open.has(id) ? waiting : waiting.slice(0, waitersAtFirst);
   return el("section", {class: "card", "data-key": id},
     el("div", {class: "title"}, heading,
