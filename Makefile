@@ -99,15 +99,20 @@ SKIP     :=
 # Tests often wait for disks and processes, so more packages run at a time than there are CPUs.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 # make lint has the checks of go vet. Tests that run make must not get our flags.
-TEST      = MAKEFLAGS= $(GO) test -count=1 -vet=off -p $(JOBS) -run '$(subst ','\'',$(value RUN))' -skip '$(value SKIP)'
+TEST_FLAGS = -vet=off -p $(JOBS) -run '$(subst ','\'',$(value RUN))' -skip '$(value SKIP)'
+TEST       = MAKEFLAGS= $(GO) test -count=1 $(TEST_FLAGS)
+# Only make test reuses results, and not in CI. CACHE=off runs every test again.
+CACHE     := $(if $(CI),off,on)
+QUICK_on   = MAKEFLAGS= .ci/cached-test $(GO) '$(PACKAGES)' $(TEST_FLAGS) -short
+QUICK_off  = $(TEST) -short $(PACKAGES)
 # Builds the programs into a folder. Without the profile, they share their compiled packages with the tests.
 programs  = $(GO) build -buildvcs=false -ldflags '-s -w' $(2) -o $(1)/ ./cmd/...
 
-test: ## the tests of each change: all packages, and each main use with real processes
+test: ## the tests of each change: all packages, and each main use with real processes; CACHE=off repeats those whose inputs are unchanged
 	@echo 'Compiling. The first time, this takes minutes.'
 	@$(call programs,bin/test)
 	@echo 'Testing. Each package prints a line when it is done.'
-	@TEST_BIN='$(CURDIR)/bin/test' .ci/summarize --short env $(TEST) -short $(PACKAGES)
+	@TEST_BIN='$(CURDIR)/bin/test' .ci/summarize --short env $(QUICK_$(CACHE))
 
 test-programs: earlier-releases build peers disks ## all programs that make test-long runs and that Go can build (needs the git history)
 
@@ -150,7 +155,7 @@ TARGET := test
 TIMES  := 10
 
 repeat: ## looks for failures by chance: runs TARGET=test TIMES=10 times beside two busy loops; PACKAGES=./recipes and RUN=regexp choose tests
-	@.ci/repeat $(TIMES) $(MAKE) --no-print-directory $(TARGET)
+	@.ci/repeat $(TIMES) $(MAKE) --no-print-directory $(TARGET) CACHE=off
 
 mutants: peers ## known defects put back one at a time: how many are found, and how soon. MUTANTS=regexp for some, JSON=file
 	$(GO) run ./e2e/mutants -run '$(MUTANTS)' $(JSON:%=-json %)

@@ -44,6 +44,8 @@ func Program(t testing.TB, name string) string {
 func Bin(t testing.TB) string {
 	t.Helper()
 	if dir := os.Getenv("TEST_BIN"); dir != "" {
+		// Go's cache of test results notes each variable that a test reads. make test sets this one to a checksum of the programs.
+		_ = os.Getenv("TEST_BIN_SUM")
 		return dir
 	}
 	dir, err := buildOnce()

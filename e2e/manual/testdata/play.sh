@@ -2,7 +2,7 @@
 make() {
 	case $1 in
 	demo) command make -C "$CLONE" MAKE=true demo ;;
-	test) command make -C "$CLONE" --dry-run test ;;
+	test) command make -C "$CLONE" --dry-run test CACHE=off ;;
 	play)
 		DISPLAY='' BROWSER=true command make -C "$CLONE" MAKE=true play >play.log 2>&1 &
 		await 'grep -q http://127.0.0.1 play.log'
