@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,6 +43,20 @@ func TestConnectEndsWithItsContext(t *testing.T) {
 	defer cancel()
 	if _, err := recipes.Connect(ctx, dir); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Connect: %v, want the error of its context", err)
+	}
+}
+
+func TestConnectNamesTheCallForAnAddress(t *testing.T) {
+	t.Parallel()
+	for dir, want := range map[string]string{
+		"http://127.0.0.1:3379": `connection.Open(ctx, []string{"http://127.0.0.1:3379"}, connection.Identity{})`,
+		"etcd1:2379,etcd2:2379": `connection.Open(ctx, []string{"etcd1:2379", "etcd2:2379"}, connection.Identity{})`,
+		"missing":               "coordctl credentials new",
+	} {
+		_, err := recipes.Connect(t.Context(), dir)
+		if !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), want) {
+			t.Errorf("Connect(%q) returns %v, want a missing directory and %s", dir, err, want)
+		}
 	}
 }
 
