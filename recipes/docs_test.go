@@ -54,6 +54,8 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"log/slog"
+	"os"
 	"net/http"
 	"path/filepath"
 	"testing"
@@ -63,6 +65,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/coordtest"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/fence/fencefile"

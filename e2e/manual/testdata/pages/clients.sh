@@ -37,3 +37,31 @@ unset COORDD_CREDENTIALS
 ip netns exec m4 coordd >open.log 2>&1 &
 await 'ip netns exec m4 coordctl endpoint health'
 ip netns exec m4 ./reader README | has 'working with f1:'
+
+# The program for an address, which is built from the vendored copy alone.
+ip netns exec m4 coordd --data-dir other --listen-client-urls http://127.0.0.1:3379 --advertise-client-urls http://127.0.0.1:3379 \
+	--listen-peer-urls http://127.0.0.1:3380 >other.log 2>&1 &
+cat >main.go <<'GO'
+package main
+
+import (
+	"context"
+	"log"
+	"log/slog"
+	"os"
+
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/connection"
+	"github.com/coordd/coordd/recipes/fence"
+)
+
+func main() {
+	ctx := context.Background()
+GO
+text clients 'slog.SetDefault' >>main.go
+text clients 'endpoints :=' 10.0.0.1:2379=127.0.0.1:3379 10.0.0.2:2379=127.0.0.1:3379 10.0.0.3:2379=127.0.0.1:3379 >>main.go
+echo 'log.Print("locked: ", recipes.WithLock(ctx, client, "x", func(context.Context, fence.Token) error { return nil }))}' >>main.go
+example clients 'go mod vendor'
+sed -i "s|$CLONE|/no/such/clone|" go.mod vendor/modules.txt
+go build -mod=vendor -ldflags '-s -w'
+ip netns exec m4 ./reader | has '"msg":"locked: <nil>"'
