@@ -5,7 +5,6 @@ package upgrade
 import (
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,13 +12,8 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
-// harmless matches what apidiff reports although it breaks no program.
-var harmless = regexp.MustCompile(strings.Join([]string{
-	`^kvcore\.Format: value changed`,     // it counts the formats
-	`^proto/\w+\.\w+Client\.\w+: added$`, // a service gets a method; only generated code implements its client
-
-	`^- package github\.com/coordd/coordd: removed$`, // the root had only tests, so nobody could import it
-}, "|"))
+// newFormat begins the line of apidiff for a release with a new format. The constant counts the formats, so it must change.
+const newFormat = "kvcore.Format: value changed"
 
 // TestReleasedGoAPI checks that programs for the importable packages of the last release still compile.
 // docs/contributing/architecture.md lists these packages.
@@ -34,7 +28,7 @@ func TestReleasedGoAPI(t *testing.T) {
 	}
 	for line := range strings.Lines(string(changes)) {
 		change := shorten.Replace(strings.TrimSpace(line))
-		if !isOfProgramOrSuite(change) && !harmless.MatchString(change) {
+		if !isOfProgramOrSuite(change) && !strings.HasPrefix(change, newFormat) {
 			t.Errorf("the Go API has changed since the last release: %s", change)
 		}
 	}
