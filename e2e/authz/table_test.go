@@ -141,6 +141,8 @@ var table = []row{
 	{"coord.v1.Retention/Set", `{}`, roleRoot.failing("give the seconds")},
 	{"coord.v1.Users/GetLogin", `{}`, roleRoot.failing("user name not found")},
 	{"coord.v1.Turns/Enter", `{"txn": {"success": [{"request_put": {"key": </b/q/1>}}]}, "queue": </b/q/>, "key": </b/q/1>}`, keysOfB},
+	{"coord.v1.Fallbacks/Commit", `{"txn": {"success": [{"request_put": {"key": </b/x>}}]}, "denied_key": </b/y>}`, keysOfB.failing("may write the key")},
+	{"coord.v1.Fallbacks/Commit", `{"txn": {"success": [{"request_put": {"key": </a/x>}}]}, "denied_key": </c/x>}`, otherKeys.failing("may write the key")},
 
 	// Members. $learner has never run.
 	{"etcdserverpb.Cluster/MemberList", `{}`, anyUser},

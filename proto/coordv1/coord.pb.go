@@ -2747,6 +2747,60 @@ func (x *EnterResponse) GetTurn() *etcdserverpb.ResponseHeader {
 	return nil
 }
 
+type FallbackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// txn must have an operation that writes.
+	Txn *etcdserverpb.TxnRequest `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
+	// denied_key is the key that the caller expects to be denied. The call does not read or write it.
+	DeniedKey     []byte `protobuf:"bytes,2,opt,name=denied_key,json=deniedKey,proto3" json:"denied_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FallbackRequest) Reset() {
+	*x = FallbackRequest{}
+	mi := &file_coordv1_coord_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FallbackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FallbackRequest) ProtoMessage() {}
+
+func (x *FallbackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_coord_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FallbackRequest.ProtoReflect.Descriptor instead.
+func (*FallbackRequest) Descriptor() ([]byte, []int) {
+	return file_coordv1_coord_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *FallbackRequest) GetTxn() *etcdserverpb.TxnRequest {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *FallbackRequest) GetDeniedKey() []byte {
+	if x != nil {
+		return x.DeniedKey
+	}
+	return nil
+}
+
 var File_coordv1_coord_proto protoreflect.FileDescriptor
 
 const file_coordv1_coord_proto_rawDesc = "" +
@@ -2911,7 +2965,11 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\await_ms\x18\x04 \x01(\rR\x06waitMs\"n\n" +
 	"\rEnterResponse\x12+\n" +
 	"\x03txn\x18\x01 \x01(\v2\x19.etcdserverpb.TxnResponseR\x03txn\x120\n" +
-	"\x04turn\x18\x02 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x04turn*\xa0\x01\n" +
+	"\x04turn\x18\x02 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x04turn\"\\\n" +
+	"\x0fFallbackRequest\x12*\n" +
+	"\x03txn\x18\x01 \x01(\v2\x18.etcdserverpb.TxnRequestR\x03txn\x12\x1d\n" +
+	"\n" +
+	"denied_key\x18\x02 \x01(\fR\tdeniedKey*\xa0\x01\n" +
 	"\tEndReason\x12\x1a\n" +
 	"\x16END_REASON_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13END_REASON_RELEASED\x10\x01\x12\x13\n" +
@@ -2958,7 +3016,9 @@ const file_coordv1_coord_proto_rawDesc = "" +
 	"\fAskToRelease\x12\x1d.coord.v1.AskToReleaseRequest\x1a\x1e.coord.v1.AskToReleaseResponse\x12>\n" +
 	"\aAbandon\x12\x18.coord.v1.AbandonRequest\x1a\x19.coord.v1.AbandonResponse2A\n" +
 	"\x05Turns\x128\n" +
-	"\x05Enter\x12\x16.coord.v1.EnterRequest\x1a\x17.coord.v1.EnterResponseB(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
+	"\x05Enter\x12\x16.coord.v1.EnterRequest\x1a\x17.coord.v1.EnterResponse2K\n" +
+	"\tFallbacks\x12>\n" +
+	"\x06Commit\x12\x19.coord.v1.FallbackRequest\x1a\x19.etcdserverpb.TxnResponseB(Z&github.com/coordd/coordd/proto/coordv1b\x06proto3"
 
 var (
 	file_coordv1_coord_proto_rawDescOnce sync.Once
@@ -2973,7 +3033,7 @@ func file_coordv1_coord_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_coord_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_coordv1_coord_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_coordv1_coord_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_coordv1_coord_proto_goTypes = []any{
 	(EndReason)(0),                      // 0: coord.v1.EndReason
 	(Standing)(0),                       // 1: coord.v1.Standing
@@ -3020,9 +3080,10 @@ var file_coordv1_coord_proto_goTypes = []any{
 	(*WaitBarrierResponse)(nil),         // 42: coord.v1.WaitBarrierResponse
 	(*EnterRequest)(nil),                // 43: coord.v1.EnterRequest
 	(*EnterResponse)(nil),               // 44: coord.v1.EnterResponse
-	(*etcdserverpb.TxnRequest)(nil),     // 45: etcdserverpb.TxnRequest
-	(*etcdserverpb.TxnResponse)(nil),    // 46: etcdserverpb.TxnResponse
-	(*etcdserverpb.ResponseHeader)(nil), // 47: etcdserverpb.ResponseHeader
+	(*FallbackRequest)(nil),             // 45: coord.v1.FallbackRequest
+	(*etcdserverpb.TxnRequest)(nil),     // 46: etcdserverpb.TxnRequest
+	(*etcdserverpb.TxnResponse)(nil),    // 47: etcdserverpb.TxnResponse
+	(*etcdserverpb.ResponseHeader)(nil), // 48: etcdserverpb.ResponseHeader
 }
 var file_coordv1_coord_proto_depIdxs = []int32{
 	8,  // 0: coord.v1.HoldEvent.waiting:type_name -> coord.v1.Waiting
@@ -3038,54 +3099,57 @@ var file_coordv1_coord_proto_depIdxs = []int32{
 	36, // 10: coord.v1.ListResponse.places:type_name -> coord.v1.Place
 	11, // 11: coord.v1.Place.release_asked:type_name -> coord.v1.ReleaseAsked
 	2,  // 12: coord.v1.Place.state:type_name -> coord.v1.PlaceState
-	45, // 13: coord.v1.EnterRequest.txn:type_name -> etcdserverpb.TxnRequest
-	46, // 14: coord.v1.EnterResponse.txn:type_name -> etcdserverpb.TxnResponse
-	47, // 15: coord.v1.EnterResponse.turn:type_name -> etcdserverpb.ResponseHeader
-	3,  // 16: coord.v1.Locks.Acquire:input_type -> coord.v1.LockRequest
-	34, // 17: coord.v1.Locks.List:input_type -> coord.v1.ListRequest
-	4,  // 18: coord.v1.Semaphores.Acquire:input_type -> coord.v1.SemaphoreRequest
-	12, // 19: coord.v1.Semaphores.SetLimit:input_type -> coord.v1.SetLimitRequest
-	14, // 20: coord.v1.Semaphores.GetLimit:input_type -> coord.v1.GetLimitRequest
-	34, // 21: coord.v1.Semaphores.List:input_type -> coord.v1.ListRequest
-	5,  // 22: coord.v1.Elections.Campaign:input_type -> coord.v1.CampaignRequest
-	16, // 23: coord.v1.Elections.Proclaim:input_type -> coord.v1.ProclaimRequest
-	18, // 24: coord.v1.Elections.Transfer:input_type -> coord.v1.TransferRequest
-	20, // 25: coord.v1.Elections.GetLeader:input_type -> coord.v1.GetLeaderRequest
-	23, // 26: coord.v1.Elections.Observe:input_type -> coord.v1.ObserveRequest
-	34, // 27: coord.v1.Elections.List:input_type -> coord.v1.ListRequest
-	37, // 28: coord.v1.Barriers.Hold:input_type -> coord.v1.HoldBarrierRequest
-	39, // 29: coord.v1.Barriers.Release:input_type -> coord.v1.ReleaseBarrierRequest
-	41, // 30: coord.v1.Barriers.Wait:input_type -> coord.v1.WaitBarrierRequest
-	26, // 31: coord.v1.Holds.Release:input_type -> coord.v1.ReleaseRequest
-	28, // 32: coord.v1.Holds.Verify:input_type -> coord.v1.VerifyRequest
-	32, // 33: coord.v1.Holds.AskToRelease:input_type -> coord.v1.AskToReleaseRequest
-	30, // 34: coord.v1.Holds.Abandon:input_type -> coord.v1.AbandonRequest
-	43, // 35: coord.v1.Turns.Enter:input_type -> coord.v1.EnterRequest
-	6,  // 36: coord.v1.Locks.Acquire:output_type -> coord.v1.HoldEvent
-	35, // 37: coord.v1.Locks.List:output_type -> coord.v1.ListResponse
-	6,  // 38: coord.v1.Semaphores.Acquire:output_type -> coord.v1.HoldEvent
-	13, // 39: coord.v1.Semaphores.SetLimit:output_type -> coord.v1.SetLimitResponse
-	15, // 40: coord.v1.Semaphores.GetLimit:output_type -> coord.v1.GetLimitResponse
-	35, // 41: coord.v1.Semaphores.List:output_type -> coord.v1.ListResponse
-	6,  // 42: coord.v1.Elections.Campaign:output_type -> coord.v1.HoldEvent
-	17, // 43: coord.v1.Elections.Proclaim:output_type -> coord.v1.ProclaimResponse
-	19, // 44: coord.v1.Elections.Transfer:output_type -> coord.v1.TransferResponse
-	21, // 45: coord.v1.Elections.GetLeader:output_type -> coord.v1.GetLeaderResponse
-	24, // 46: coord.v1.Elections.Observe:output_type -> coord.v1.ObserveResponse
-	35, // 47: coord.v1.Elections.List:output_type -> coord.v1.ListResponse
-	38, // 48: coord.v1.Barriers.Hold:output_type -> coord.v1.HoldBarrierResponse
-	40, // 49: coord.v1.Barriers.Release:output_type -> coord.v1.ReleaseBarrierResponse
-	42, // 50: coord.v1.Barriers.Wait:output_type -> coord.v1.WaitBarrierResponse
-	27, // 51: coord.v1.Holds.Release:output_type -> coord.v1.ReleaseResponse
-	29, // 52: coord.v1.Holds.Verify:output_type -> coord.v1.VerifyResponse
-	33, // 53: coord.v1.Holds.AskToRelease:output_type -> coord.v1.AskToReleaseResponse
-	31, // 54: coord.v1.Holds.Abandon:output_type -> coord.v1.AbandonResponse
-	44, // 55: coord.v1.Turns.Enter:output_type -> coord.v1.EnterResponse
-	36, // [36:56] is the sub-list for method output_type
-	16, // [16:36] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	46, // 13: coord.v1.EnterRequest.txn:type_name -> etcdserverpb.TxnRequest
+	47, // 14: coord.v1.EnterResponse.txn:type_name -> etcdserverpb.TxnResponse
+	48, // 15: coord.v1.EnterResponse.turn:type_name -> etcdserverpb.ResponseHeader
+	46, // 16: coord.v1.FallbackRequest.txn:type_name -> etcdserverpb.TxnRequest
+	3,  // 17: coord.v1.Locks.Acquire:input_type -> coord.v1.LockRequest
+	34, // 18: coord.v1.Locks.List:input_type -> coord.v1.ListRequest
+	4,  // 19: coord.v1.Semaphores.Acquire:input_type -> coord.v1.SemaphoreRequest
+	12, // 20: coord.v1.Semaphores.SetLimit:input_type -> coord.v1.SetLimitRequest
+	14, // 21: coord.v1.Semaphores.GetLimit:input_type -> coord.v1.GetLimitRequest
+	34, // 22: coord.v1.Semaphores.List:input_type -> coord.v1.ListRequest
+	5,  // 23: coord.v1.Elections.Campaign:input_type -> coord.v1.CampaignRequest
+	16, // 24: coord.v1.Elections.Proclaim:input_type -> coord.v1.ProclaimRequest
+	18, // 25: coord.v1.Elections.Transfer:input_type -> coord.v1.TransferRequest
+	20, // 26: coord.v1.Elections.GetLeader:input_type -> coord.v1.GetLeaderRequest
+	23, // 27: coord.v1.Elections.Observe:input_type -> coord.v1.ObserveRequest
+	34, // 28: coord.v1.Elections.List:input_type -> coord.v1.ListRequest
+	37, // 29: coord.v1.Barriers.Hold:input_type -> coord.v1.HoldBarrierRequest
+	39, // 30: coord.v1.Barriers.Release:input_type -> coord.v1.ReleaseBarrierRequest
+	41, // 31: coord.v1.Barriers.Wait:input_type -> coord.v1.WaitBarrierRequest
+	26, // 32: coord.v1.Holds.Release:input_type -> coord.v1.ReleaseRequest
+	28, // 33: coord.v1.Holds.Verify:input_type -> coord.v1.VerifyRequest
+	32, // 34: coord.v1.Holds.AskToRelease:input_type -> coord.v1.AskToReleaseRequest
+	30, // 35: coord.v1.Holds.Abandon:input_type -> coord.v1.AbandonRequest
+	43, // 36: coord.v1.Turns.Enter:input_type -> coord.v1.EnterRequest
+	45, // 37: coord.v1.Fallbacks.Commit:input_type -> coord.v1.FallbackRequest
+	6,  // 38: coord.v1.Locks.Acquire:output_type -> coord.v1.HoldEvent
+	35, // 39: coord.v1.Locks.List:output_type -> coord.v1.ListResponse
+	6,  // 40: coord.v1.Semaphores.Acquire:output_type -> coord.v1.HoldEvent
+	13, // 41: coord.v1.Semaphores.SetLimit:output_type -> coord.v1.SetLimitResponse
+	15, // 42: coord.v1.Semaphores.GetLimit:output_type -> coord.v1.GetLimitResponse
+	35, // 43: coord.v1.Semaphores.List:output_type -> coord.v1.ListResponse
+	6,  // 44: coord.v1.Elections.Campaign:output_type -> coord.v1.HoldEvent
+	17, // 45: coord.v1.Elections.Proclaim:output_type -> coord.v1.ProclaimResponse
+	19, // 46: coord.v1.Elections.Transfer:output_type -> coord.v1.TransferResponse
+	21, // 47: coord.v1.Elections.GetLeader:output_type -> coord.v1.GetLeaderResponse
+	24, // 48: coord.v1.Elections.Observe:output_type -> coord.v1.ObserveResponse
+	35, // 49: coord.v1.Elections.List:output_type -> coord.v1.ListResponse
+	38, // 50: coord.v1.Barriers.Hold:output_type -> coord.v1.HoldBarrierResponse
+	40, // 51: coord.v1.Barriers.Release:output_type -> coord.v1.ReleaseBarrierResponse
+	42, // 52: coord.v1.Barriers.Wait:output_type -> coord.v1.WaitBarrierResponse
+	27, // 53: coord.v1.Holds.Release:output_type -> coord.v1.ReleaseResponse
+	29, // 54: coord.v1.Holds.Verify:output_type -> coord.v1.VerifyResponse
+	33, // 55: coord.v1.Holds.AskToRelease:output_type -> coord.v1.AskToReleaseResponse
+	31, // 56: coord.v1.Holds.Abandon:output_type -> coord.v1.AbandonResponse
+	44, // 57: coord.v1.Turns.Enter:output_type -> coord.v1.EnterResponse
+	47, // 58: coord.v1.Fallbacks.Commit:output_type -> etcdserverpb.TxnResponse
+	38, // [38:59] is the sub-list for method output_type
+	17, // [17:38] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_coord_proto_init() }
@@ -3110,9 +3174,9 @@ func file_coordv1_coord_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_coord_proto_rawDesc), len(file_coordv1_coord_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
-			NumServices:   6,
+			NumServices:   7,
 		},
 		GoTypes:           file_coordv1_coord_proto_goTypes,
 		DependencyIndexes: file_coordv1_coord_proto_depIdxs,

@@ -26,6 +26,7 @@ package coordv1
 
 import (
 	context "context"
+	etcdserverpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -1281,6 +1282,126 @@ var Turns_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Enter",
 			Handler:    _Turns_Enter_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "coordv1/coord.proto",
+}
+
+const (
+	Fallbacks_Commit_FullMethodName = "/coord.v1.Fallbacks/Commit"
+)
+
+// FallbacksClient is the client API for Fallbacks service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Fallbacks is for programs that must write a certain key if their user is allowed to, and otherwise
+// fall back to a transaction without it, like the recipes. It saves the request that is denied.
+type FallbacksClient interface {
+	// Commit commits a transaction, like KV.Txn, on the condition that the caller may not write
+	// denied_key. A response proves that the caller lacked this permission at a moment during the call.
+	//
+	// If the caller has the permission, or authentication is disabled, the call fails with
+	// FAILED_PRECONDITION and changes nothing. If that comes about while the transaction is committed,
+	// it may fail with UNAVAILABLE instead, and the transaction may have been applied.
+	Commit(ctx context.Context, in *FallbackRequest, opts ...grpc.CallOption) (*etcdserverpb.TxnResponse, error)
+}
+
+type fallbacksClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewFallbacksClient(cc grpc.ClientConnInterface) FallbacksClient {
+	return &fallbacksClient{cc}
+}
+
+func (c *fallbacksClient) Commit(ctx context.Context, in *FallbackRequest, opts ...grpc.CallOption) (*etcdserverpb.TxnResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(etcdserverpb.TxnResponse)
+	err := c.cc.Invoke(ctx, Fallbacks_Commit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// FallbacksServer is the server API for Fallbacks service.
+// All implementations must embed UnimplementedFallbacksServer
+// for forward compatibility.
+//
+// Fallbacks is for programs that must write a certain key if their user is allowed to, and otherwise
+// fall back to a transaction without it, like the recipes. It saves the request that is denied.
+type FallbacksServer interface {
+	// Commit commits a transaction, like KV.Txn, on the condition that the caller may not write
+	// denied_key. A response proves that the caller lacked this permission at a moment during the call.
+	//
+	// If the caller has the permission, or authentication is disabled, the call fails with
+	// FAILED_PRECONDITION and changes nothing. If that comes about while the transaction is committed,
+	// it may fail with UNAVAILABLE instead, and the transaction may have been applied.
+	Commit(context.Context, *FallbackRequest) (*etcdserverpb.TxnResponse, error)
+	mustEmbedUnimplementedFallbacksServer()
+}
+
+// UnimplementedFallbacksServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedFallbacksServer struct{}
+
+func (UnimplementedFallbacksServer) Commit(context.Context, *FallbackRequest) (*etcdserverpb.TxnResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
+}
+func (UnimplementedFallbacksServer) mustEmbedUnimplementedFallbacksServer() {}
+func (UnimplementedFallbacksServer) testEmbeddedByValue()                   {}
+
+// UnsafeFallbacksServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to FallbacksServer will
+// result in compilation errors.
+type UnsafeFallbacksServer interface {
+	mustEmbedUnimplementedFallbacksServer()
+}
+
+func RegisterFallbacksServer(s grpc.ServiceRegistrar, srv FallbacksServer) {
+	// If the following call panics, it indicates UnimplementedFallbacksServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Fallbacks_ServiceDesc, srv)
+}
+
+func _Fallbacks_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FallbackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FallbacksServer).Commit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Fallbacks_Commit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FallbacksServer).Commit(ctx, req.(*FallbackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Fallbacks_ServiceDesc is the grpc.ServiceDesc for Fallbacks service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Fallbacks_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "coord.v1.Fallbacks",
+	HandlerType: (*FallbacksServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Commit",
+			Handler:    _Fallbacks_Commit_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

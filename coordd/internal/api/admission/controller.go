@@ -49,7 +49,7 @@ func (a *Controller) Acquire(ctx context.Context, method string) (Permit, error)
 	case pb.KV_Range_FullMethodName:
 		p.limiter = a.reads
 	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName, coordv1.Turns_Enter_FullMethodName,
-		coordv1.Recovery_Restore_FullMethodName:
+		coordv1.Fallbacks_Commit_FullMethodName, coordv1.Recovery_Restore_FullMethodName:
 		if lag := a.lag(); lag.Behind && !a.backlog.add(lag) {
 			a.refusedBehind.Add(1)
 			return p, rpctypes.ErrGRPCRequestTooManyRequests

@@ -28,6 +28,7 @@ type server struct {
 	coordv1.UnimplementedRecoveryServer
 	coordv1.UnimplementedHoldsServer
 	coordv1.UnimplementedTurnsServer
+	coordv1.UnimplementedFallbacksServer
 	coordv1.UnimplementedUsersServer
 	*service
 }
@@ -45,6 +46,7 @@ func Register(core *rpc.Server, etcd *etcdapi.Services) {
 	coordv1.RegisterJobsServer(core.GRPC, &jobsServer{service: base})
 	coordv1.RegisterHoldsServer(core.GRPC, most)
 	coordv1.RegisterTurnsServer(core.GRPC, most)
+	coordv1.RegisterFallbacksServer(core.GRPC, most)
 	coordv1.RegisterMembersServer(core.GRPC, most)
 	coordv1.RegisterVotersServer(core.GRPC, most)
 	coordv1.RegisterSpaceServer(core.GRPC, most)

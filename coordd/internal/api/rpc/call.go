@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/admission"
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
@@ -147,7 +148,7 @@ func (s *Server) accept(ctx context.Context, m *method, request proto.Message, s
 		return err
 	}
 	switch request.(type) {
-	case *pb.RangeRequest, *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest: // admission limits them
+	case *pb.RangeRequest, *pb.PutRequest, *pb.DeleteRangeRequest, *pb.TxnRequest, *coordv1.FallbackRequest: // admission limits them
 		return serve()
 	}
 	clientID := s.ClientID(ctx)

@@ -11,6 +11,8 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
+	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // operation is a read or a write on its way through the checks.
@@ -20,6 +22,8 @@ type operation struct {
 	reads        bool // it is no write
 	serializable bool // a read that may use an old state of this member
 
+	fallback *coordv1.FallbackRequest // whose transaction is the request, or nil: see fallback.go
+
 	current bool          // this member has applied everything that was acknowledged before the operation
 	raised  bool          // epochs were raised, unless alarms forbid it
 	by      auth.Identity // of the caller, whom users permit the operation
@@ -27,6 +31,12 @@ type operation struct {
 
 	refusal     error // for lack of space. If it is set, the write tries the reserve: see reserve.go
 	historyFull bool  // it needs the reserve for its history
+}
+
+// writeOf returns the operation for a client's write.
+func writeOf(ctx context.Context, r proto.Message) operation {
+	fallback, _ := r.(*coordv1.FallbackRequest)
+	return operation{ctx: ctx, request: payloadOf(r), fallback: fallback}
 }
 
 // A check returns nil to let an operation pass, or refuses it with an error. It never waits, so the goroutine that reads
@@ -38,7 +48,8 @@ type check func(*Server, *operation) (wait func() error, err error)
 // all writes must pass belongs here.
 func allChecks() []check {
 	return []check{
-		(*Server).isServed, (*Server).isValid, (*Server).isCurrent, (*Server).isPermitted, (*Server).hasDiskRoom, (*Server).hasSpace, (*Server).hasEpoch,
+		(*Server).isServed, (*Server).isValidFallback, (*Server).isValid, (*Server).isCurrent, (*Server).isPermitted, (*Server).isDeniedItsKey,
+		(*Server).hasDiskRoom, (*Server).hasSpace, (*Server).hasEpoch,
 	}
 }
 
@@ -190,11 +201,26 @@ func (s *Server) hasEpoch(o *operation) (wait func() error, err error) {
 
 // checkParts refuses a request with too many parts before it is decoded.
 func (s *Server) checkParts(request []byte, into any) error {
-	if _, ok := into.(*pb.TxnRequest); ok {
+	switch into.(type) {
+	case *pb.TxnRequest:
 		return kvcore.CheckParts(request, s.MaxTxnOps)
+	case *coordv1.FallbackRequest, *coordv1.EnterRequest:
+		return kvcore.CheckParts(embeddedTxn(request), s.MaxTxnOps)
 	}
 	if s.CheckEncoded != nil {
 		return s.CheckEncoded(request, into)
 	}
 	return nil
+}
+
+// embeddedTxn returns the encoded transaction in the first field of a request. The decoder merges repetitions of that
+// field, which is the same as to join their bytes.
+func embeddedTxn(request []byte) (txn []byte) {
+	const txnField = 1
+	_ = coordpb.EachField(request, func(f coordpb.Field) { // the decoder refuses malformed data
+		if f.Number == txnField {
+			txn = append(txn, f.Bytes...)
+		}
+	})
+	return txn
 }

@@ -86,8 +86,8 @@ func txnOf(r *pb.PutRequest) *pb.TxnRequest {
 	return &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: r}}}}
 }
 
-// others are the methods without such changes, and Transfer, which needs two candidates. Changes of members have rules of
-// their own: see reconfigure.go.
+// others are the methods without such changes, Transfer, which needs two candidates, and Fallbacks, which needs users: see
+// fallback_test.go. Changes of members have rules of their own: see reconfigure.go.
 var others = strings.Fields(`
 	/etcdserverpb.KV/Range /etcdserverpb.KV/RangeStream /etcdserverpb.Watch/Watch
 	/etcdserverpb.Lease/LeaseKeepAlive /etcdserverpb.Lease/LeaseTimeToLive /etcdserverpb.Lease/LeaseLeases
@@ -103,7 +103,7 @@ var others = strings.Fields(`
 	/coord.v1.Barriers/Wait /coord.v1.Holds/Verify /coord.v1.Sessions/Renew /coord.v1.Places/Observe /coord.v1.Space/GetUsage /coord.v1.Jobs/List
 	/coord.v1.Members/Observe /coord.v1.Members/Defragment /coord.v1.Members/MoveLeader /coord.v1.Freshness/Confirm
 	/coord.v1.Voters/Keep /coord.v1.Voters/Plan /coord.v1.Retention/Get /coord.v1.Retention/Set /coord.v1.Users/GetLogin
-	/coord.v1.History/Changes /coord.v1.History/Moment /coord.v1.History/Follow /coord.v1.Recovery/ReportBackup
+	/coord.v1.History/Changes /coord.v1.History/Moment /coord.v1.History/Follow /coord.v1.Recovery/ReportBackup /coord.v1.Fallbacks/Commit
 	/grpc.health.v1.Health/Check /grpc.health.v1.Health/List /grpc.health.v1.Health/Watch
 `)
 

@@ -12,7 +12,7 @@ import (
 
 // Write commits a write whose response has no header. A refused write has changed nothing.
 func (s *Server) Write(ctx context.Context, r proto.Message) (proto.Message, error) {
-	return s.commit(&operation{ctx: ctx, request: r})
+	return s.commit(new(writeOf(ctx, r)))
 }
 
 // commit takes a write through the checks and replicates it.
@@ -35,6 +35,11 @@ func (s *Server) replicate(o *operation) (response proto.Message, err error) {
 			return nil, err
 		}
 		response, err = s.Node.ProposeTimed(o.ctx, command, TimesOf(o.ctx))
+		if err == nil {
+			if err := s.confirmDenial(o); err != nil {
+				return nil, err
+			}
+		}
 		if pending, ok := response.(*kvcore.Pending); ok {
 			return load(o.ctx, o.request, pending)
 		}

@@ -10,17 +10,20 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/raftnode"
 	"github.com/coordd/coordd/coordd/internal/transport/grpcserver"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 )
 
-// registerFastPath lets the goroutines that read connections start the calls of the KV service.
+// registerFastPath lets the goroutines that read connections start the calls of the KV service, and fallbacks.
 func (s *Server) registerFastPath() {
 	for name, request := range map[string]func() proto.Message{
 		pb.KV_Range_FullMethodName:       func() proto.Message { return new(pb.RangeRequest) },
 		pb.KV_Put_FullMethodName:         func() proto.Message { return new(pb.PutRequest) },
 		pb.KV_DeleteRange_FullMethodName: func() proto.Message { return new(pb.DeleteRangeRequest) },
 		pb.KV_Txn_FullMethodName:         func() proto.Message { return new(pb.TxnRequest) },
+
+		coordv1.Fallbacks_Commit_FullMethodName: func() proto.Message { return new(coordv1.FallbackRequest) },
 	} {
 		m := s.methods[name]
 		s.GRPC.SetFastHandler(name, func(client *grpcserver.Call, encoded []byte) {
@@ -52,7 +55,7 @@ type fastCall struct {
 
 // start answers a read of one key, or proposes a write. Other reads may take long.
 func (c *fastCall) start() {
-	c.op = operation{ctx: c.client, request: c.request}
+	c.op = writeOf(c.client, c.request)
 	long := false
 	switch r := c.request.(type) {
 	case *pb.RangeRequest:
@@ -77,10 +80,10 @@ func (c *fastCall) wait() {
 	})
 }
 
-// handle is the handler of the four methods.
+// handle is the handler of these methods.
 func (c *fastCall) handle(ctx context.Context, _ any) (any, error) {
 	if refusal := c.op.refusal; refusal != nil {
-		response, err := c.server.commitFromReserve(&operation{ctx: ctx, request: c.request}, refusal)
+		response, err := c.server.commitFromReserve(new(writeOf(ctx, c.request)), refusal)
 		if err == nil {
 			c.server.fill(response.(HeaderResponse).GetHeader())
 		}
@@ -127,6 +130,12 @@ func (c *fastCall) proceed() {
 // Answer and Flush make the call a [raftnode.Waiter]. A write that succeeded is answered here. Any other call
 // continues among the tasks of its connection, so that connections share the CPUs.
 func (c *fastCall) Answer(r kvcore.Result, times *raftnode.Timings) {
+	if r.Err == nil && r.Response != nil {
+		if err := c.server.confirmDenial(&c.op); err != nil {
+			r = kvcore.Result{Err: err}
+		}
+	}
+
 	c.outcome, c.times = r, *times
 	if r.Err == nil && r.Response != nil {
 		c.proceedAfter()
@@ -158,7 +167,7 @@ func (c *fastCall) proceedAfter() {
 // answerLarge answers a write that has read much, in a goroutine.
 func (c *fastCall) answerLarge(pending *kvcore.Pending) {
 	c.client.Run(func(ctx context.Context) (any, error) {
-		response, err := load(scope{call: &c.unaryCall}.in(ctx), c.request, pending)
+		response, err := load(scope{call: &c.unaryCall}.in(ctx), c.op.request, pending)
 		if err == nil {
 			c.server.fill(response.(HeaderResponse).GetHeader())
 		}

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 func putOf(key, value string) *pb.RequestOp {
@@ -40,6 +41,16 @@ func TestPartsAreCountedBeforeTheyAreDecoded(t *testing.T) {
 		err := r.server.GRPC.Decode(data, into)
 		if err == nil || len(into.Compare)+len(into.Success)+len(into.Failure) > 0 {
 			t.Errorf("%s: Decode returned %v for %d bytes, want an error and no decoded parts", name, err, len(data))
+		}
+
+		// The last occurrence of the field is small, but the decoder would merge both.
+		const txnField = 1
+		embedded := protowire.AppendBytes(protowire.AppendTag(nil, txnField, protowire.BytesType), data)
+		embedded = protowire.AppendBytes(protowire.AppendTag(embedded, txnField, protowire.BytesType), nil)
+		for _, outer := range []proto.Message{new(coordv1.FallbackRequest), new(coordv1.EnterRequest)} {
+			if err := r.server.GRPC.Decode(embedded, outer); err == nil || proto.Size(outer) > 0 {
+				t.Errorf("%s in a %T: Decode returned %v, want an error and no decoded parts", name, outer, err)
+			}
 		}
 	}
 }

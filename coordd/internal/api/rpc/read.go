@@ -83,7 +83,7 @@ func Query[R proto.Message](ctx context.Context, s *Server, r proto.Message, ser
 // now: it keeps its permit while it waits for memory.
 func load(ctx context.Context, r proto.Message, pending *kvcore.Pending) (proto.Message, error) {
 	c := scopeOf(ctx).call
-	if c == nil || c.request != r {
+	if c == nil || payloadOf(c.request) != r {
 		return pending.Load(kvcore.ReadOptions{})
 	}
 	reply := grpcserver.ReplyOf(ctx)

@@ -47,7 +47,7 @@ func (c *unaryCall) logSlow(err error, took time.Duration) {
 
 // summary describes a request by its keys, without values and passwords.
 func summary(req proto.Message) string {
-	switch r := req.(type) {
+	switch r := payloadOf(req).(type) {
 	case *pb.RangeRequest:
 		return fmt.Sprintf("%s limit %d", keys(r.GetKey(), r.GetRangeEnd()), r.GetLimit())
 	case *pb.PutRequest:
