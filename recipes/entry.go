@@ -126,12 +126,17 @@ type reply struct {
 	turn *pb.ResponseHeader // of a revision at which the entry was first in its queue; nil if the store reports none
 }
 
-// committer sends a transaction once: entry.commit or waiter.untilTurn.
+// committer sends a transaction once: entry.commit, waiter.untilTurn or waiter.commitAsFallback.
 type committer func(context.Context, transaction) (reply, error)
 
 // commit gives up early if the member does not respond and the budget allows it, so that the next try goes to another
 // member. The time doubles after two such tries. A creation is not hedged: the entry must know how many are unanswered.
 func (e *entry) commit(ctx context.Context, t transaction) (reply, error) {
+	return e.commitThrough(ctx, e.session.client, t)
+}
+
+// commitThrough is commit with another KV than that of the session's client.
+func (e *entry) commitThrough(ctx context.Context, kv clientv3.KV, t transaction) (reply, error) {
 	s := e.session
 	if s.hasSeveralEndpoints() {
 		var giveUp context.CancelFunc
@@ -144,7 +149,7 @@ func (e *entry) commit(ctx context.Context, t transaction) (reply, error) {
 			}
 		}).Stop()
 	}
-	resp, err := t.commit(ctx, s.client)
+	resp, err := t.commit(ctx, kv)
 	return reply{TxnResponse: resp}, err
 }
 

@@ -49,6 +49,8 @@ func transactionOf(req any) *pb.TxnRequest {
 		return req
 	case *coordv1.EnterRequest:
 		return req.Txn
+	case *coordv1.FallbackRequest:
+		return req.Txn
 	}
 	return nil
 }

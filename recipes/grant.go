@@ -87,7 +87,7 @@ func (p *grantRequest) acquire(caller context.Context, onlyIfFree bool) (err err
 		err = p.grantAtOnce(ctx, onlyIfFree)
 	}
 	if err == nil || errors.Is(err, ErrLocked) {
-		p.warn(ctx)
+		p.warn(ctx, nil)
 	}
 	if errors.Is(err, ErrLocked) && !onlyIfFree || errors.Is(err, errTurnIsNear) && p.session.borrowed {
 		err = p.enqueue(ctx) // a late request of grantAtOnce fails while p is in the queue

@@ -75,6 +75,7 @@ type lock struct {
 	hasReaders     bool   // of an RWMutex
 	mirrorPath     string // path of the lock in the other layout, "" if it is in one alone
 	outlivesMirror bool   // see mirror.go
+	isGuess        bool   // nothing has shown yet that this is the permitted layout: see guess.go
 
 	due time.Time // see JobStart.Lock
 }
@@ -191,6 +192,12 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 	if l.mirrorPath != "" {
 		w.queue = etcdQueue{prefix: l.mirrorPath, own: string(lockQueue(l.path, dir)), skipsData: true}
 		w.addMirror(etcdKey(l.mirrorPath, l.session.lease, attempt, mode), "")
+	}
+	if l.isGuess {
+		w.otherKinds = l.otherKinds()
+	}
+	if l.isGuess && l.mirrorPath == "" {
+		w.deniedKey = etcdKey(etcdPath(l.name()), l.session.lease, attempt, mode)
 	}
 	return w
 }

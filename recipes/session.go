@@ -123,6 +123,7 @@ type Session struct {
 	renewals renewals      // used by ResumeSession, then by keepAlive
 	requests chan struct{} // has a value for each request in flight, except for renewals
 	budget   retryBudget
+	guess    layoutGuess
 	// reconnected tells listen, with one value, that a new stream has confirmed a keepalive after the last one broke.
 	reconnected chan struct{}
 

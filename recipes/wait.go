@@ -26,6 +26,10 @@ type waiter struct {
 	puts   []clientv3.Op  // of all its keys; one transaction applies them, so the keys have the same create revision
 	joined bool           // an attached session found the key of its lease in the queue
 	waits  bool           // whether Notify was told so
+
+	// For a guessed layout: see guess.go.
+	deniedKey  string     // if it is not "", w may enter only if its user may not write this key
+	otherKinds *kindQuery // if it is not nil, the creation includes its reads
 }
 
 // waitQueue is the keys that an entry waits for: a prefixQueue or an etcdQueue.
@@ -87,7 +91,10 @@ func (w *waiter) acquire(caller context.Context, onlyIfFree bool) error {
 	// session needs for others. With several endpoints, a creation must not wait either: it cannot be hedged, and the
 	// wait would hide a silent member.
 	mayWait := s.options.Notify == nil && s.options.Warn == nil && len(s.requests) < maxRequests/2 && !s.hasSeveralEndpoints()
-	if !onlyIfFree && w.hasTurns() && mayWait {
+	switch {
+	case w.deniedKey != "":
+		commit = w.commitAsFallback
+	case !onlyIfFree && w.hasTurns() && mayWait:
 		commit = w.untilTurn
 	}
 	ahead, err := w.enqueue(ctx, onlyIfFree, commit)
@@ -105,7 +112,7 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 	}
 	_, plain := w.queue.(prefixQueue)
 	for {
-		t := transaction{when: w.when, then: append(w.queue.reads(w.entry), w.puts...)}
+		t := transaction{when: w.when, then: slices.Concat(w.queue.reads(w.entry), w.puts, w.otherKinds.ops())}
 		if onlyIfFree {
 			if t.when, err = w.queue.free(ctx, w.entry); err != nil {
 				return nil, err
@@ -115,6 +122,7 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 		case err != nil:
 			return nil, err
 		case w.revision != 0:
+			w.otherKinds.takeAnswers(created.TxnResponse)
 			if ahead, err = w.aheadAtEntry(ctx, created); ahead != nil && onlyIfFree {
 				return nil, ErrLocked // a named attempt waits already, or a key in etcd's layout came after the read of free
 			}
@@ -162,7 +170,7 @@ func (w *waiter) ahead(ctx context.Context) (*predecessor, error) {
 // settle waits until w is first. After an error, it abandons w. ctx ends with caller and with w.
 func (w *waiter) settle(caller, ctx context.Context, ahead *predecessor, err error) error {
 	if err == nil || errors.Is(err, ErrLocked) {
-		w.warn(ctx)
+		w.warn(ctx, w.otherKinds)
 	}
 	if err == nil && ahead != nil {
 		w.notifyWaiting()

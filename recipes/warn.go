@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -12,12 +13,13 @@ import (
 
 // warn tells SessionOptions.Warn where the caller disagrees with the store. It is called after the caller has written
 // its key, or has found that of another: of two callers that start at the same moment, at least one sees the other.
-func (o *object) warn(ctx context.Context) {
+// kinds is the query that this write has included, or nil.
+func (o *object) warn(ctx context.Context, kinds *kindQuery) {
 	s := o.session
 	if s.options.Warn == nil {
 		return
 	}
-	for _, warning := range o.readDisagreements(ctx) {
+	for _, warning := range o.readDisagreements(ctx, kinds) {
 		s.warnOnce(warning)
 	}
 }
@@ -34,13 +36,13 @@ func (s *Session) warnOnce(warning error) {
 
 // readDisagreements returns the warnings for an acquisition. It returns none for keys that it cannot read: a warning
 // is not worth a failure.
-func (o *object) readDisagreements(ctx context.Context) (warnings []error) {
+func (o *object) readDisagreements(ctx context.Context, kinds *kindQuery) (warnings []error) {
 	if o.limit > 0 {
 		if stored, err := o.readLimit(ctx); err == nil && stored != o.limit {
 			warnings = append(warnings, fmt.Errorf("%w, for %q", o.compareLimit(stored), o.name()))
 		}
 	}
-	for _, kind := range o.readOtherKindsInUse(ctx) {
+	for _, kind := range o.readOtherKindsInUse(ctx, kinds) {
 		warnings = append(warnings, fmt.Errorf("%w: the %s %q may run beside the %s of that name", ErrKindDiffers, o.what, o.name(), kind))
 	}
 	return warnings
@@ -54,35 +56,72 @@ func (o *object) compareLimit(stored int64) error {
 	return fmt.Errorf("%w: %d, not %d", ErrLimitDiffers, stored, o.limit)
 }
 
-// readOtherKindsInUse returns the other kinds as which somebody holds the name.
-func (o *object) readOtherKindsInUse(ctx context.Context) (inUse []string) {
-	var kinds []string
-	var reads []clientv3.Op
-	hasDefaultPrefix := o.inEtcdLayout()
+// kindQuery finds the other kinds as which somebody holds a name.
+type kindQuery struct {
+	kinds   []string
+	reads   []clientv3.Op    // one for each kind
+	answers []*pb.ResponseOp // to reads; nil until a transaction has made them
+}
+
+// otherKinds returns the query for the name of o, or nil if no other kind can have that name.
+func (o *object) otherKinds() *kindQuery {
+	q := new(kindQuery)
+	name, hasDefaultPrefix := o.name(), o.inEtcdLayout()
 	for _, k := range []struct{ name, prefix, holders string }{
 		{lockKind, DefaultLockPrefix, queueDir},
 		{semaphoreKind, DefaultSemaphorePrefix, holdersDir},
 		{electionKind, DefaultElectionPrefix, holdersDir},
 	} {
-		switch path, err := pathOf(k.prefix, o.name()); {
+		switch path, err := pathOf(k.prefix, name); {
 		case err != nil:
 			return nil
 		case path == o.path:
 			hasDefaultPrefix = true
 		case k.name != o.what:
-			kinds = append(kinds, k.name)
-			reads = append(reads, clientv3.OpGet(path+k.holders, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(1)))
+			q.kinds = append(q.kinds, k.name)
+			q.reads = append(q.reads, clientv3.OpGet(path+k.holders, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(1)))
 		}
 	}
 	if !hasDefaultPrefix {
 		return nil
 	}
-	resp, err := o.session.read(ctx, reads...)
-	if err != nil {
+	return q
+}
+
+// ops returns the reads of q, which may be nil.
+func (q *kindQuery) ops() []clientv3.Op {
+	if q == nil {
 		return nil
 	}
-	for i, kind := range kinds {
-		if keyOf(resp, i) != nil {
+	return q.reads
+}
+
+// takeAnswers keeps the answers of a transaction that ends with the reads of q, if it has succeeded. q may be nil.
+func (q *kindQuery) takeAnswers(resp *clientv3.TxnResponse) {
+	if q != nil && resp.Succeeded {
+		q.answers = resp.Responses[len(resp.Responses)-len(q.reads):]
+	}
+}
+
+// readOtherKindsInUse returns the other kinds as which somebody holds the name. It reads them unless q has the answers.
+func (o *object) readOtherKindsInUse(ctx context.Context, q *kindQuery) (inUse []string) {
+	if q == nil {
+		q = o.otherKinds()
+	}
+	if q == nil {
+		return nil
+	}
+
+	if q.answers == nil {
+		resp, err := o.session.read(ctx, q.reads...)
+		if err != nil {
+			return nil
+		}
+		q.takeAnswers(resp)
+	}
+
+	for i, kind := range q.kinds {
+		if firstOf(q.answers[i:]) != nil {
 			inUse = append(inUse, kind)
 		}
 	}

@@ -1,0 +1,111 @@
+package recipes
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/storeerr"
+)
+
+// The lock of a Locker has a key in etcd's layout if its user may write that key. InPermittedLayout finds that out with a
+// request that is denied, and the warning about other kinds needs a read. To save both, a session guesses that a lock has the
+// layout of the one before, and enters the queue with one request, which also has the reads for the warning.
+//
+// Safety does not depend on the guess, because the store checks it with each request:
+//
+//   - LayoutBoth is right whenever the store permits the request.
+//   - LayoutOwn is sent as a call of coord.v1.Fallbacks, which is answered only if the user may not write the key in etcd's
+//     layout. coordd/internal/api/rpc/fallback.go has the argument. A store or proxy without that service refuses the call.
+//
+// Each try of the request is such a call. So a try that finds the key of an earlier one, whose reply was lost, has checked
+// the permission again. After a refusal, the attempt is abandoned with whatever it may have written, and a new one begins in
+// InPermittedLayout. A refusal never chooses a layout itself: the user may only lack the permission for the warning's reads.
+
+// guessPause is how long a session does not guess after a wrong guess. So guesses waste few requests if its names have
+// different permissions, or if the members have not been upgraded yet.
+const guessPause = time.Minute
+
+// layoutGuess is what a session remembers of its locks.
+type layoutGuess struct {
+	mu          sync.Mutex
+	last        *Layout       // nil before the first lock
+	pausedUntil time.Duration // on the session's clock
+}
+
+// next returns the layout to try first, if there is one.
+func (g *layoutGuess) next(now time.Duration) (_ Layout, ok bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.last == nil || now < g.pausedUntil {
+		return 0, false
+	}
+	return *g.last, true
+}
+
+func (g *layoutGuess) remember(layout Layout) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.last = &layout
+}
+
+func (g *layoutGuess) pause(now time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pausedUntil = now + guessPause
+}
+
+// inLikelyLayout is InPermittedLayout with the fallback LayoutOwn, but it tries the session's guess first. acquire must
+// pass isGuess on to its lock.
+func (s *Session) inLikelyLayout(acquire func(layout Layout, isGuess bool) (*Hold, error)) (*Hold, error) {
+	if layout, ok := s.guess.next(s.now()); ok && (layout == LayoutBoth || s.mayCommitFallbacks()) {
+		hold, err := acquire(layout, true)
+		if !isWrongGuess(err) {
+			return hold, err
+		}
+		s.guess.pause(s.now())
+	}
+
+	return InPermittedLayout(func(layout Layout) (*Hold, error) {
+		hold, err := acquire(layout, false)
+		if err == nil {
+			s.guess.remember(layout)
+		}
+		return hold, err
+	}, LayoutOwn)
+}
+
+// mayCommitFallbacks reports whether it is worth calling coord.v1.Fallbacks. A new session may not know its store yet.
+func (s *Session) mayCommitFallbacks() bool {
+	return s.isDirect() && (s.onCoordd.Load() || !s.storeKnown.Load())
+}
+
+// isWrongGuess reports whether the store has refused a request that it might accept without the guess.
+func isWrongGuess(err error) bool {
+	kind := storeerr.KindOf(err)
+	return kind == storeerr.Denied || kind == storeerr.Rejected || kind == storeerr.Unsupported
+}
+
+// commitAsFallback is the committer of a waiter that has a deniedKey. It treats a silent member as commit does.
+func (w *waiter) commitAsFallback(ctx context.Context, t transaction) (reply, error) {
+	client := w.session.client
+	fallbacks := fallbackKV{service: coordv1.NewFallbacksClient(client.ActiveConnection()), deniedKey: w.deniedKey}
+	return w.commitThrough(ctx, clientv3.NewKVFromKVClient(fallbacks, client), t)
+}
+
+// fallbackKV is a KVClient that sends transactions to coord.v1.Fallbacks.
+type fallbackKV struct {
+	pb.KVClient // nil: no other method is called
+	service     coordv1.FallbacksClient
+	deniedKey   string
+}
+
+// Txn commits the transaction if the user may not write deniedKey.
+func (kv fallbackKV) Txn(ctx context.Context, txn *pb.TxnRequest, options ...grpc.CallOption) (*pb.TxnResponse, error) {
+	return kv.service.Commit(ctx, &coordv1.FallbackRequest{Txn: txn, DeniedKey: []byte(kv.deniedKey)}, options...)
+}
