@@ -127,11 +127,11 @@ type acquirer func(ctx context.Context, s *Session, o *callOptions, onlyIfFree b
 // lockAcquirer acquires a lock in the same layouts as coordctl and the other libraries.
 func (l Locker) lockAcquirer(name string) acquirer {
 	return func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error) {
-		return InPermittedLayout(func(layout Layout) (*Hold, error) {
+		return s.inLikelyLayout(func(layout Layout, isGuess bool) (*Hold, error) {
 			mutex := NewMutex(s, name, layout.Mutex(MutexOptions{Reason: l.Reason}))
-			mutex.call = o
+			mutex.call, mutex.isGuess = o, isGuess
 			return mutex.acquire(ctx, fence.Exclusive, onlyIfFree)
-		}, LayoutOwn)
+		})
 	}
 }
 
