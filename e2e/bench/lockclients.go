@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/client/v3/concurrency"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
@@ -26,19 +26,17 @@ import (
 const lockName = "bench/lock"
 
 // lockClientSetup returns the workloads that take a lock as the README teaches, with default settings and all endpoints.
-// On etcd they use etcd's own library and command. released is the coordd of the last release.
+// On etcd they use etcd's own command. Go has the rows "headline:". released is the coordd of the last release.
 func lockClientSetup(released string) setup {
 	var all []*workload
 	for _, contenders := range []int{1, 4} {
 		suffix := fmt.Sprintf(", %d contenders", contenders)
-		var targets, commandTargets []target
+		var commandTargets []target
 		if contenders == 1 {
 			suffix = ", alone"
-			targets = []target{alone(twoPuts, 2.2)}
 			commandTargets = []target{atMost(commandCPU, 2)}
 		}
 		all = append(all,
-			&workload{Name: "lock: Go" + suffix, measure: takeTurns(contenders, goClient), targets: targets},
 			&workload{Name: "lock: Python" + suffix, measure: inChildren(takeTurns(contenders, pythonClient)), etcd: never},
 			&workload{Name: "lock: Node" + suffix, measure: inChildren(takeTurns(contenders, nodeClient)), etcd: never},
 			&workload{Name: "lock: command" + suffix, measure: ofCommands(contenders, commandClient), targets: commandTargets},
@@ -84,15 +82,20 @@ func takeTurns(contenders int, start lockClient) measure {
 		}
 		r := driveCalls(t, s, clients, s.duration)
 		if contenders == 1 {
-			put := putting(1, valueBytes)(t, s.client(t))
-			putTwice := func(i int) {
-				put(i)
-				put(i)
-			}
-			r[twoPuts] = r[p50] / driveCalls(t, s, []func(int){putTwice}, s.duration/4)[p50]
+			r[twoPuts] = r[p50] / medianOfTwoPuts(t, s, s.client(t))
 		}
 		return r
 	}
+}
+
+// medianOfTwoPuts returns the time that a client needs for two puts in a row, in milliseconds.
+func medianOfTwoPuts(t *experiment.T, s *system, client *clientv3.Client) float64 {
+	put := putting(1, valueBytes)(t, client)
+	putTwice := func(i int) {
+		put(i)
+		put(i)
+	}
+	return driveCalls(t, s, []func(int){putTwice}, s.duration/4)[p50]
 }
 
 // inChildren drops the CPU time of this program from a measurement whose clients are other processes.
@@ -121,18 +124,6 @@ func ofCommands(contenders int, start lockClient) measure {
 		r[commandCPU] = (cpuOfEndedChildren(t) - before).Seconds() * 1000 / float64(calls.Load())
 		return r
 	}
-}
-
-// goClient calls recipes.WithLock, or on etcd the Mutex of etcd's library with a session that stays open.
-func goClient(t *experiment.T, s *system) func(int) {
-	if s.name == "etcd" {
-		mutex := concurrency.NewMutex(must.Get(concurrency.NewSession(s.client(t))), lockName)
-		return func(int) {
-			t.Check(mutex.Lock(t))
-			t.Check(mutex.Unlock(t))
-		}
-	}
-	return withLockClient(lockName)(t, s)
 }
 
 // withLockClient calls recipes.WithLock with a client of package connection, as recipes.Connect returns.

@@ -1,8 +1,8 @@
 // Command bench runs coordd and etcd side by side and compares them with coordd's targets: first as
-// operators run them, with three members, TLS and users; then their memory and disk writes under equal
-// loads; then failovers; then mostly one member without TLS and users. The rows "production", "memory",
-// "limit", "disk" and "failover" and the locks use etcd's Go client, the others the lean client of
-// package wire.
+// operators run them, with three members, TLS and users, beginning with the locks of the rows "headline";
+// then their memory and disk writes under equal loads; then failovers; then mostly one member without TLS
+// and users. The rows "production", "memory", "limit", "disk" and "failover" and the locks use etcd's Go
+// client, the others the lean client of package wire.
 //
 // With -locks it checks the claims about locks; with -sessions it renews up to 400,000 leases; with
 // -growth it measures how costs grow with keys, waiters, history and users; with -fanout it measures
@@ -65,10 +65,14 @@ func run(t *experiment.T) {
 	markdownFile := flag.String("markdown", "", "write the medians to this file as Markdown tables")
 	chartFile := flag.String("chart", "", "draw the production puts and their memory into this SVG file")
 	pgo := flag.String("pgo", "", "compare nothing, and write to this file a profile of coordd under the workloads, for the compiler")
+	cpuProfile := flag.String("cpuprofile", "", "write a CPU profile of this program, and so of the clients, to this file")
 	flag.Parse()
+	if *cpuProfile != "" {
+		profileClients(t, *cpuProfile)
+	}
 	b.etcd.duration = b.coordd.duration
 	setups := append([]setup{
-		production(b.shrink), lockClientSetup(*released), distantLockSetup(*released), equalWorkSetup(b.shrink),
+		headlineSetup(), production(b.shrink), lockClientSetup(*released), distantLockSetup(*released), equalWorkSetup(b.shrink),
 		memorySetup(b.shrink), diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink),
 	}, plainSetups(b.shrink)...)
 	switch {

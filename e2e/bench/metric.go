@@ -30,6 +30,7 @@ const (
 	commandCPU metric = "command CPU/op, ms" // with the processes that the command starts
 	ofRelease  metric = "p50 ÷ last release's"
 	commits    metric = "commits/op"
+	requests   metric = "requests/op"
 	twoPuts    metric = "p50 ÷ that of two puts"
 	listed     metric = "listed keys per second"
 	late       metric = "after the reply, ms" // 99th percentile
@@ -59,7 +60,7 @@ const (
 )
 
 // metrics defines the order of output.
-var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, paused, late, commits, twoPuts, listed, slower, lost, received, peakMemory, resident, failed, clientCPU,
+var metrics = []metric{perSecond, cpuPerOp, p50, p99, longest, took, paused, late, commits, requests, twoPuts, listed, slower, lost, received, peakMemory, resident, failed, clientCPU,
 	commandCPU, ofRelease,
 	segments, membersCPU, deviceWrites, countedWrites, syncTime, syncRatio,
 	ofPeak, recovered, highWater, elections, leasesLost, sessionsKept, sessionCPU, renewalGap, expiryDelay,

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
@@ -46,4 +47,14 @@ func (s *system) profile(t *experiment.T, w *workload, dir string) {
 		w.measure.apart(t, s)
 	}
 	t.Check(<-profiled)
+}
+
+// profileClients writes a CPU profile of this program to file, until the experiment ends.
+func profileClients(t *experiment.T, file string) {
+	out := must.Get(os.Create(file))
+	t.Check(pprof.StartCPUProfile(out))
+	t.Cleanup(func() {
+		pprof.StopCPUProfile()
+		t.Check(out.Close())
+	})
 }
