@@ -147,8 +147,8 @@ type Session struct {
 	mu    sync.Mutex     // orders the end of the session with renewals and with additions to tasks
 	tasks sync.WaitGroup // keepAlive, listen, the watches, and for each attempt its creation and its removal
 
-	next chan func() // tasks for the idle goroutine of work
-	idle atomic.Bool // whether there is one
+	next chan func()  // tasks for the idle goroutines of work
+	idle atomic.Int32 // how many there are
 
 	claimed     sync.Map // each *Delivery that may still have its item
 	bypassLocks sync.Map // by path: the *deputy of the session's waiters
@@ -314,8 +314,11 @@ func (s *Session) spawn(task func()) (started bool) {
 	return started
 }
 
-// work runs a task on another goroutine, as spawn does. One idle goroutine waits for the next task: to start one for each
-// request costs more than the request's own work.
+// maxIdleWorkers bounds the goroutines that a session keeps after a burst of acquisitions.
+const maxIdleWorkers = 16
+
+// work runs a task on another goroutine, as spawn does. That goroutine then waits for the next task, because a new one
+// would first have to grow its stack, which takes about as long as the request's own work.
 func (s *Session) work(task func()) {
 	select {
 	case s.next <- task:
@@ -323,19 +326,25 @@ func (s *Session) work(task func()) {
 	default:
 	}
 	s.spawn(func() {
-		for task := task; ; {
+		for task := task; task != nil; task = s.awaitTask() {
 			task()
-			if !s.idle.CompareAndSwap(false, true) {
-				return
-			}
-			select {
-			case task = <-s.next:
-				s.idle.Store(false)
-			case <-s.ctx.Done():
-				return
-			}
 		}
 	})
+}
+
+// awaitTask returns the next task of work, or nil if enough goroutines are idle or the session has ended.
+func (s *Session) awaitTask() func() {
+	defer s.idle.Add(-1)
+	if s.idle.Add(1) > maxIdleWorkers {
+		return nil
+	}
+
+	select {
+	case task := <-s.next:
+		return task
+	case <-s.ctx.Done():
+		return nil
+	}
 }
 
 // Context ends with the session; its cause is then a *LostError, also after Close. A timer on the local clock ends it,

@@ -8,7 +8,6 @@ package hedging
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -46,52 +45,6 @@ func Send[T any](ctx context.Context, conn *grpc.ClientConn, endpoints int, dela
 		value, err := Race(ctx, delay, MaxDelay, anotherCopy, func(ctx context.Context, _ bool) (T, error) { return send(ctx) })
 		if !storeerr.IsTransient(err) || !another() || !retry.Sleep(ctx, MinDelay) {
 			return value, err
-		}
-	}
-}
-
-// Race calls send. While no call has answered, it calls it again after each delay if another allows that. The delay
-// doubles up to maxDelay. Race returns the first success or permanent error, or the last error if all calls have
-// failed. It cancels the other calls and waits for them.
-func Race[T any](
-	ctx context.Context, delay, maxDelay time.Duration, another func() bool, send func(ctx context.Context, first bool) (T, error),
-) (T, error) {
-	type answer struct {
-		value T
-		err   error
-	}
-	answers, decided := make(chan answer), make(chan struct{})
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	defer close(decided)
-	ctx, cancel := context.WithCancel(withTries(ctx))
-	defer cancel()
-	start := func(first bool) {
-		calls.Go(func() {
-			value, err := send(ctx, first)
-			select {
-			case answers <- answer{value, err}:
-			case <-decided:
-			}
-		})
-	}
-	again := time.NewTimer(delay)
-	defer again.Stop()
-	start(true)
-	for unanswered := 1; ; {
-		select {
-		case <-again.C:
-			if another() {
-				unanswered++
-				start(false)
-			}
-			delay = min(2*delay, maxDelay)
-			again.Reset(delay)
-		case a := <-answers:
-			unanswered--
-			if a.err == nil || storeerr.IsPermanent(a.err) || unanswered == 0 {
-				return a.value, a.err
-			}
 		}
 	}
 }
