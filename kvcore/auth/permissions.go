@@ -60,7 +60,8 @@ type keyRange struct{ start, end string }
 func rangeOf(key, rangeEnd []byte) keyRange {
 	switch {
 	case len(rangeEnd) == 0:
-		return keyRange{string(key), string(key) + "\x00"}
+		end := string(key) + "\x00"
+		return keyRange{end[:len(key)], end} // one allocation: every member does this for each key of each write
 	case string(rangeEnd) == "\x00":
 		return keyRange{start: string(key)}
 	}
