@@ -136,7 +136,7 @@ func (c *caller) wait(ctx, limit context.Context) (*Hold, error) {
 func (c *caller) ask(ctx context.Context, onlyIfFree bool, onWait func()) (*Hold, error) {
 	return c.group.acquireInSession(ctx, c.target, func(ctx context.Context, s *Session) (*Hold, error) {
 		waits := false
-		options := &callOptions{identity: c.Identity, onLoss: c.queue.noteAnswer, onWait: func() {
+		options := &callOptions{identity: c.Identity, reportsHold: true, onLoss: c.queue.noteAnswer, onWait: func() {
 			waits = true
 			c.queue.noteAnswer()
 			c.queue.noteWaiting(s)

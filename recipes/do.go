@@ -64,6 +64,10 @@ func nestedIn(ctx context.Context) []*Hold {
 // nestedOn returns those holds of the enclosing calls of do that match and that the store of s has too. Names do not
 // tell: another cluster, or another namespace of one cluster, has other locks with the same names.
 func (s *Session) nestedOn(ctx context.Context, match func(*Hold) bool) (held []*Hold, err error) {
+	if len(nestedIn(ctx)) == 0 {
+		return nil, nil
+	}
+
 	ctx, stop := join(ctx, s.ctx)
 	defer stop()
 	for _, hold := range nestedIn(ctx) {

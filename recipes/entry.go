@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -189,6 +190,9 @@ func (e *entry) mayExist() bool { return e.revision != 0 || e.unanswered > 0 || 
 
 // onlyIfNew adds to t the conditions of every creation, and the reads that recognize needs.
 func (e *entry) onlyIfNew(t transaction) transaction {
+	const added = 3 // an Op is large, so the slices should grow only once
+	t.when, t.otherwise = slices.Grow(t.when, added), slices.Grow(t.otherwise, added)
+
 	t.when, t.otherwise = append(t.when, absent(e.key)), append(t.otherwise, clientv3.OpGet(e.key))
 	if other := cmp.Or(e.tombstone(), e.mirror); other != "" {
 		t.when, t.otherwise = append(t.when, absent(other)), append(t.otherwise, clientv3.OpGet(other, clientv3.WithKeysOnly()))

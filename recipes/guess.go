@@ -34,15 +34,15 @@ const guessPause = time.Minute
 // layoutGuess is what a session remembers of its locks.
 type layoutGuess struct {
 	mu          sync.Mutex
-	last        *Layout       // nil before the first lock
-	pausedUntil time.Duration // on the session's clock
+	last        *Layout // nil before the first lock
+	pausedUntil time.Time
 }
 
 // next returns the layout to try first, if there is one.
-func (g *layoutGuess) next(now time.Duration) (_ Layout, ok bool) {
+func (g *layoutGuess) next(now time.Time) (_ Layout, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.last == nil || now < g.pausedUntil {
+	if g.last == nil || now.Before(g.pausedUntil) {
 		return 0, false
 	}
 	return *g.last, true
@@ -54,21 +54,21 @@ func (g *layoutGuess) remember(layout Layout) {
 	g.last = &layout
 }
 
-func (g *layoutGuess) pause(now time.Duration) {
+func (g *layoutGuess) pause(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.pausedUntil = now + guessPause
+	g.pausedUntil = now.Add(guessPause)
 }
 
 // inLikelyLayout is InPermittedLayout with the fallback LayoutOwn, but it tries the session's guess first. acquire must
 // pass isGuess on to its lock.
 func (s *Session) inLikelyLayout(acquire func(layout Layout, isGuess bool) (*Hold, error)) (*Hold, error) {
-	if layout, ok := s.guess.next(s.now()); ok && (layout == LayoutBoth || s.mayCommitFallbacks()) {
+	if layout, ok := s.guess.next(time.Now()); ok && (layout == LayoutBoth || s.mayCommitFallbacks()) {
 		hold, err := acquire(layout, true)
 		if !isWrongGuess(err) {
 			return hold, err
 		}
-		s.guess.pause(s.now())
+		s.guess.pause(time.Now())
 	}
 
 	return InPermittedLayout(func(layout Layout) (*Hold, error) {

@@ -97,7 +97,9 @@ func newHold(e *entry, mode fence.Mode, granted int64, warning error) *Hold {
 	h := &Hold{ownership: ownership{entry: e}, mode: mode, granted: granted, warning: warning}
 	h.header, h.remove = e.lastHeader.Load(), e.remove
 	h.token = h.slotToken("")
-	e.notifyHolding(warning)
+	if e.call == nil || !e.call.reportsHold {
+		e.notifyHolding(warning)
+	}
 	return h
 }
 

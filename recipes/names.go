@@ -58,6 +58,8 @@ type callOptions struct {
 	onWait   func() // is called when the store has said that the acquisition must wait
 	onLoss   func() // is called when a try goes on although the store has given several grants to others
 
+	reportsHold bool // the call reports its hold itself, so SessionOptions.Notify need not hear of it
+
 	// For the locks of Share.
 	shards int            // the count that the entry carries
 	when   []clientv3.Cmp // conditions for entering the queue; if they fail, the error is ErrKeyDeleted
@@ -217,12 +219,14 @@ func nameOf(escaped string) string {
 
 func escape(name string) string {
 	const unreserved = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	const hexDigits = "0123456789ABCDEF"
 	var b strings.Builder
+	b.Grow(len(name))
 	for i := range len(name) {
 		if c := name[i]; strings.IndexByte(unreserved, c) >= 0 {
 			b.WriteByte(c)
 		} else {
-			fmt.Fprintf(&b, "%%%02X", c)
+			b.Write([]byte{'%', hexDigits[c/16], hexDigits[c%16]})
 		}
 	}
 	return b.String()

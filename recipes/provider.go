@@ -33,6 +33,10 @@ func NewSessionProvider(client *clientv3.Client, o *SessionOptions) *SessionProv
 // Session returns the present session. If there is none, or it has ended, Session opens one as NewSession does, until ctx
 // ends. After Close the error is ErrSessionClosed.
 func (p *SessionProvider) Session(ctx context.Context) (*Session, error) {
+	if s := p.validSession(); s != nil {
+		return s, nil
+	}
+
 	ctx, stop := join(ctx, p.ctx)
 	defer stop()
 	if err := p.awaitTurn(ctx); err != nil {
@@ -54,6 +58,21 @@ func (p *SessionProvider) Session(ctx context.Context) (*Session, error) {
 	}
 	p.current = s
 	return s, err
+}
+
+// validSession returns the present session if it is valid and that takes no wait. Otherwise it returns nil.
+func (p *SessionProvider) validSession() *Session {
+	select {
+	case p.turn <- struct{}{}:
+		defer func() { <-p.turn }()
+	default:
+		return nil
+	}
+
+	if p.ctx.Err() != nil || p.current == nil || p.current.Valid() != nil {
+		return nil
+	}
+	return p.current
 }
 
 // awaitTurn waits while another call opens a session.

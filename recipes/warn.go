@@ -65,7 +65,8 @@ type kindQuery struct {
 
 // otherKinds returns the query for the name of o, or nil if no other kind can have that name.
 func (o *object) otherKinds() *kindQuery {
-	q := new(kindQuery)
+	const others = 2
+	q := &kindQuery{kinds: make([]string, 0, others), reads: make([]clientv3.Op, 0, others)}
 	name, hasDefaultPrefix := o.name(), o.inEtcdLayout()
 	for _, k := range []struct{ name, prefix, holders string }{
 		{lockKind, DefaultLockPrefix, queueDir},
