@@ -196,7 +196,7 @@ func TestDeniedWarningKeepsBothLayouts(t *testing.T) {
 			}
 		}
 
-		s.chargeLock("`WithLock`, free, after a wrong guess", 2, 1)
+		s.chargeLock("`WithLock`, free, in both layouts, without a guess", 2, 1)
 	})
 }
 
@@ -230,4 +230,27 @@ func TestGuessLeavesASilentMember(t *testing.T) {
 			t.Errorf("the lock is guessed: %t, after %d early retries", h.lock.isGuess, h.entry.canceledEarly.Load())
 		}
 	}))
+}
+
+// A guess is delayed in the network, and its retry is refused. It arrives when the permissions would let it pass again.
+func TestLateGuessLeavesNoKey(t *testing.T) {
+	t.Parallel()
+	s := newShop(realCoordd.ownFixture(t), KeyPrefixes("shop/")...)
+	s.excludesEtcd()
+
+	delayed := make(chan func(context.Context) error, 1)
+	s.onNextEnqueue(func(_ context.Context, _ *pb.TxnRequest, send func(context.Context) error) error {
+		if err := s.permit("shop/"); err != nil {
+			t.Error(err)
+		}
+		delayed <- send
+		return rpctypes.ErrGRPCTimeout
+	})
+	if !s.excludesEtcd() {
+		t.Error("the lock does not exclude etcd's tools, although its user may write their keys")
+	}
+
+	testenv.Must(t, second(s.root.RoleRevokePermission(t.Context(), "shop", "shop/", clientv3.GetPrefixRangeEnd("shop/"))))
+	testenv.Must(t, (<-delayed)(t.Context()))
+	s.excludesEtcd() // it would wait behind the late key
 }
