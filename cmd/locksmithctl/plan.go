@@ -25,7 +25,9 @@ func newPlanCommand(s *session) *cobra.Command {
   unhealthy
            its health checks fail; later stages wait until it has recovered and soaked again
   unknown  its agent cannot tell whether it needs a reboot
-  idle     needs no reboot ("settled" in JSON); listed with --all`,
+  idle     needs no reboot ("settled" in JSON); listed with --all
+
+Above the table, plan names the restarts on machines without an agent, and the groups of their slots.`,
 		Example: `  locksmithctl plan
   locksmithctl --group web plan --all -o json`,
 		Args: cobra.NoArgs,

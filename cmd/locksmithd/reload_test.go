@@ -360,3 +360,27 @@ func TestDroppedSetting(t *testing.T) {
 	f.reload("")
 	f.await("the end of the warning", func() bool { return !isInStatus() })
 }
+
+func TestWarnsWhileTheQuorumIsNotProtected(t *testing.T) {
+	const warning = "blockers.quorum is false"
+	f := follow(t, "", nil)
+	check := func(quorum string) string {
+		out, err := f.command("check", "--config", f.dir+"/own.yaml", "--machine-id=m2", "--set=blockers.quorum="+quorum,
+			"--set=blockers.inhibitors=false", "--set=blockers.users.block=false", "--set=health.boot_complete=false")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return out
+	}
+	if off, on := check("false"), check("true"); !strings.Contains(off, "warning    "+warning) || strings.Contains(on, warning) {
+		t.Errorf("only the first check must warn:\n%s\n%s", off, on)
+	}
+
+	endpoint, group := newGroup(t)
+	f.process = start(t, nil, "--endpoint", endpoint, "--sentinel-file="+f.dir+"/wanted",
+		"--set=blockers.quorum=false", "--set=machine.store_member=auto")
+	f.await("the note in the status", func() bool {
+		fleet, err := group.Snapshot(t.Context())
+		return err == nil && strings.Contains(fmt.Sprint(fleet.Groups[slots.DefaultGroup]), warning)
+	})
+}

@@ -32,12 +32,12 @@ func (c *Client) Unlock(ctx context.Context, name, reason string, force bool) (*
 
 // notHeld returns the error of unlock for a machine without a slot in the group. It may have that of a restart.
 func (c *Client) notHeld(ctx context.Context, name string) error {
-	state, err := c.Group.State(ctx)
+	holders, err := c.Group.AllHolders(ctx)
 	if err != nil {
 		return slots.ErrNotHeld
 	}
-	for _, r := range state.AlsoDown {
-		if !r.IsAbsent() && (r.ID == name || slots.SameHost(r.Name(), name)) {
+	for _, r := range holders {
+		if r.RestartedUnit() != "" && (r.ID == name || slots.SameHost(r.Name(), name)) {
 			hint := fmt.Sprintf("The machine has a slot of group %s, for the %s; %s", r.Group, r.Reason, r.HowToRelease())
 			return &Error{Text: "holder does not exist", Hint: line.Printable(hint)}
 		}

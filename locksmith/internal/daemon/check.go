@@ -139,7 +139,11 @@ func (p *agentSetup) check(ctx context.Context, out io.Writer) {
 		say("scheduled", "%s", note)
 	}
 	for _, note := range p.Notes {
-		say("others", "%s", note)
+		if note == rules.QuorumIsOff {
+			say("warning", "%s", note)
+		} else {
+			say("others", "%s", note)
+		}
 	}
 	if _, err := p.host.Health(ctx); err != nil {
 		say("health", "%v", err)

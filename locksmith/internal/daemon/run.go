@@ -24,6 +24,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -123,9 +124,18 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup, open
 			StateDir: h.StateDir, Candidates: h.Candidates, Log: log,
 			Self: slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
 		},
-		Notes: others, OthersReboot: len(others) > 0, Boots: journal.Boots(host.DefaultStateDir),
+		Notes: slices.Concat(others, quorumNotes(c)), OthersReboot: len(others) > 0, Boots: journal.Boots(host.DefaultStateDir),
 		Units: unitsOf(c, s, log), ChecksGroupName: true, Changed: h.Changed,
 	}}, nil
+}
+
+// quorumNotes warns if the settings turn off the protection of the store's quorum. That makes no difference on a machine that
+// is declared to run no member, and it is the default for one that takes no slot.
+func quorumNotes(c *config.Config) []string {
+	if c.Blockers.Quorum || c.Machine.StoreMember == config.MemberNone || c.Strategy == config.StrategyReboot {
+		return nil
+	}
+	return []string{rules.QuorumIsOff}
 }
 
 // missingPrograms lists configured programs that do not exist, or cannot start. They do not stop the

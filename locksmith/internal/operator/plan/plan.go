@@ -15,6 +15,8 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
+	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -124,6 +126,10 @@ type Plan struct {
 	Closed string `json:"closed,omitempty"`
 	// PausedUnits has the pauses of the groups in which restarts take turns, by the name of the group.
 	PausedUnits map[string]*slots.Pause `json:"paused_units,omitempty"`
+	// OtherRestarts has the slots of other groups with which machines without an agent restart a unit.
+	OtherRestarts []slots.Record `json:"other_restarts,omitempty"`
+	// QuorumWarnings names the agents that do not protect the store's quorum.
+	QuorumWarnings []string `json:"quorum_warnings,omitempty"`
 	// Rollouts has those of the group that are in effect. [Of] does not know them; package report adds them.
 	Rollouts []OpenRollout `json:"rollouts,omitempty"`
 }
@@ -152,6 +158,23 @@ func (p *Plan) PausedUnitNotes() (notes []string) {
 	const note = "Restarts in group %[1]s are PAUSED by %[2]s. To end that, run: locksmithctl --group '%[1]s' resume"
 	for _, group := range slices.Sorted(maps.Keys(p.PausedUnits)) {
 		notes = append(notes, fmt.Sprintf(note, group, p.PausedUnits[group].By))
+	}
+	return notes
+}
+
+// OtherRestartNotes returns a note for each slot of OtherRestarts.
+func (p *Plan) OtherRestartNotes() (notes []string) {
+	for _, r := range p.OtherRestarts {
+		progress := r.Note
+		if r.Failed != "" {
+			progress = "it has failed: " + r.Failed
+		}
+
+		note := fmt.Sprintf("%s holds a slot of group %s for the %s", r.Name(), r.Group, cmp.Or(r.Reason, "restart"))
+		if progress != "" {
+			note += " (" + progress + ")"
+		}
+		notes = append(notes, note+". See: locksmithctl --group "+shell.Word(r.Group)+" plan")
 	}
 	return notes
 }
@@ -186,6 +209,8 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	p := &Plan{Group: group, Cluster: s.Terms, Machines: []Machine{}, Damaged: s.Damaged, Revision: s.Revision}
 	p.PausedUnits = pausedUnits(s, group)
 	p.SharedMembers = SharedMembersOf(s)
+	down := s.Down()
+	p.OtherRestarts = restartsWithoutAgent(down, group)
 	g := s.Groups[group]
 	if g == nil {
 		return p
@@ -200,7 +225,7 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 		}
 		b.add(m)
 	}
-	for _, r := range s.Down() {
+	for _, r := range down {
 		if r.Home == group && r.Group != group {
 			b.addRestart(r)
 		}
@@ -212,6 +237,7 @@ func Of(s *slots.Snapshot, group string, now time.Time) *Plan {
 	p.Machines = b.machines
 	p.CanaryWarnings = s.CanaryWarnings(group)
 	p.SettingsWarnings = AgentWarnings(g.Agents, func(a *slots.Status) []string { return a.DroppedSettings })
+	p.QuorumWarnings = AgentWarnings(g.Agents, quorumWarnings)
 	for _, a := range g.Agents {
 		if !a.Listing && (a.Stage > 0 || g.Policy.CountMissing) {
 			p.Outdated = append(p.Outdated, cmp.Or(a.Hostname, a.ID))
@@ -253,6 +279,24 @@ func pausedUnits(s *slots.Snapshot, except string) map[string]*slots.Pause {
 		return nil // as in a plan that was decoded
 	}
 	return pauses
+}
+
+// restartsWithoutAgent returns the restarts of machines that belong to no group, except those with a slot of one group.
+// Only the plan of the unit's own group lists such a machine, and an operator may not know the name of that group.
+func restartsWithoutAgent(down []slots.Record, except string) (restarts []slots.Record) {
+	for _, r := range down {
+		if r.TakenBy == slots.TakenByRestart && r.Home == "" && r.Group != except {
+			restarts = append(restarts, r)
+		}
+	}
+	return restarts
+}
+
+func quorumWarnings(a *slots.Status) []string {
+	if slices.Contains(a.Notes, rules.QuorumIsOff) {
+		return []string{rules.QuorumIsOff}
+	}
+	return nil
 }
 
 // builder collects the machines of a plan, each once.
@@ -344,7 +388,7 @@ func (b *builder) addRestart(r slots.Record) {
 	m.note(r.Note)
 	if a := b.agentOf(r); a != nil {
 		m.Stage, m.Priority, m.State, m.Wanted = a.Stage, a.Priority, a.State, a.Wanted
-		m.note(a.Notes...)
+		m.noteOfAgent(a.Notes)
 	}
 	b.add(m)
 }
@@ -442,7 +486,7 @@ func holder(r slots.Record, a *slots.Status) Machine {
 		}
 		m.State = a.State
 		m.because(a.Reasons...)
-		m.note(a.Notes...)
+		m.noteOfAgent(a.Notes)
 	} else if r.TakenBy == slots.TakenByAgent {
 		m.because(noAgent())
 	}
@@ -465,7 +509,7 @@ func waiting(r slots.Record, a *slots.Status, refused error) Machine {
 				m.because(why)
 			}
 		}
-		m.note(a.Notes...)
+		m.noteOfAgent(a.Notes)
 	}
 	return m
 }
@@ -487,7 +531,7 @@ func alive(a slots.Status, standing Progress) Machine {
 		m.because(reason.New(reason.Unhealthy, "its health checks fail"))
 	}
 	m.because(a.Reasons...)
-	m.note(a.Notes...)
+	m.noteOfAgent(a.Notes)
 	if a.State == "gone" && standing == Kept { // the status outlasts the agent
 		m.because(reason.New(reason.SlotLost, "it has gone down for its reboot and is not back, but has no slot anymore"))
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -207,5 +208,15 @@ func TestSlowBlockers(t *testing.T) {
 		if why := Of(s, "web", noon).Machines[0].Why; !slices.Equal(why, []string{"its agent is still asking the blockers"}) {
 			t.Errorf("the reasons of a machine that is %s are %q", state, why)
 		}
+	}
+}
+
+func TestUnprotectedQuorumIsAWarningAndNoReasonToWait(t *testing.T) {
+	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{
+		"web": {Agents: []slots.Status{{ID: "a", Notes: []string{rules.QuorumIsOff}}, {ID: "b"}}},
+	}}
+	p := Of(s, "web", noon)
+	if want := []string{"on a, " + rules.QuorumIsOff}; !slices.Equal(p.QuorumWarnings, want) || len(p.Machines[0].Why) > 0 {
+		t.Errorf("the warnings are %q, and a waits for %q; want only the warning %q", p.QuorumWarnings, p.Machines[0].Why, want)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -20,6 +21,15 @@ func (m *Machine) because(reasons ...reason.Reason) {
 		}
 		if isNew || r.Code != reason.Other && !m.Reasons.Has(r.Code) {
 			m.Reasons = append(m.Reasons, r)
+		}
+	}
+}
+
+// noteOfAgent adds the notes of the machine's agent, except the one that the plan has in QuorumWarnings.
+func (m *Machine) noteOfAgent(notes []string) {
+	for _, note := range notes {
+		if note != rules.QuorumIsOff {
+			m.note(note)
 		}
 	}
 }

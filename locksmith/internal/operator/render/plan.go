@@ -46,6 +46,7 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 		}
 	}
 	Notes(w, p.PausedUnitNotes())
+	Notes(w, p.OtherRestartNotes())
 	if len(p.Outdated) > 0 {
 		fmt.Fprintf(w, "Agents of an earlier release wait for neither missing machines nor canaries outside the queue: %s\n",
 			line.Printable(line.Few(p.Outdated, ", ", maxNamesInCell)))
@@ -61,7 +62,7 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 			fmt.Fprintf(w, "%s is %s\n", Cell(h.Name()), Cell(h.String()))
 		}
 	}
-	for _, warning := range slices.Concat(p.SettingsWarnings, p.CanaryWarnings) {
+	for _, warning := range slices.Concat(p.SettingsWarnings, p.QuorumWarnings, p.CanaryWarnings) {
 		fmt.Fprintf(w, "Warning: %s.\n", line.Printable(warning))
 	}
 	Notes(w, p.ScheduleNotes())
@@ -184,7 +185,7 @@ func stateText(m plan.Machine) string {
 
 // phaseText returns the phase of a machine. A restart has those of a reboot, which would mislead.
 func phaseText(m plan.Machine) string {
-	if m.Holder != nil && m.Holder.Home != "" {
+	if m.Holder != nil && (m.Holder.Home != "" || m.Holder.TakenBy == slots.TakenByRestart) {
 		return "restart"
 	}
 	if m.Holder != nil && plan.IsUndone(m.Holder) {
