@@ -2,14 +2,12 @@ package systemd
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"time"
 
 	sddbus "github.com/coreos/go-systemd/v22/dbus"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
-	"github.com/coordd/coordd/locksmith/internal/host/command"
 )
 
 // Manager is the service manager of this machine. Its methods may be called concurrently.
@@ -112,35 +110,4 @@ func unlessUnloaded(err error) error {
 		return nil
 	}
 	return err
-}
-
-// The IDs of the messages in which systemd logs the end of a unit's run.
-const (
-	unitSucceeded = "7ad2d189f7e94e70a38c781354912448"
-	unitFailed    = "d9b373ed55a64feb8242e02dbe79a49c"
-)
-
-// LastResult returns the result of the last run of a service that has ended, or zero if that is unknown. It reads the journal,
-// because systemd forgets the result when it restarts a service.
-func (Manager) LastResult(ctx context.Context, unit string) Result {
-	output, err := command.Run(ctx, []string{
-		"journalctl", "--boot", "--quiet", "--lines=1", "--output=json", "--output-fields=MESSAGE_ID,UNIT_RESULT",
-		"_PID=1", "UNIT=" + unit, "MESSAGE_ID=" + unitSucceeded, "MESSAGE_ID=" + unitFailed,
-	}, command.Options{})
-	if err != nil {
-		return Result{}
-	}
-
-	var end struct {
-		MessageID string `json:"MESSAGE_ID"`
-		Result    string `json:"UNIT_RESULT"`
-	}
-	if err := json.Unmarshal([]byte(output.Stdout), &end); err != nil {
-		return Result{}
-	}
-
-	if end.MessageID == unitSucceeded {
-		return Result{"success"}
-	}
-	return Result{end.Result}
 }

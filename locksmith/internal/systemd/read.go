@@ -76,7 +76,7 @@ func decodeUnit(name string, all bus.Properties) (u Unit, err error) {
 		State             int32
 	}
 	err = all.StoreKnown(map[string]any{
-		"Id": &u.ID, "Result": &u.Result.name, "Job": &u.job, "InvocationID": &invocation,
+		"Id": &u.ID, "Names": &u.Names, "Result": &u.Result.name, "Job": &u.job, "InvocationID": &invocation,
 
 		"InactiveExitTimestampMonotonic": &u.Starts, "InactiveExitTimestamp": &startedMicros,
 		"ActiveEnterTimestampMonotonic": &activated, "ActiveEnterTimestamp": &activeSinceMicros,

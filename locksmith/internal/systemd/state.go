@@ -47,9 +47,17 @@ func (u *Unit) IsDown() bool { return !u.HasJob && u.HasStopped() }
 // HasEndedByItself reports whether the main process of a service that is down has exited without a stop from systemd. Unlike the
 // result of the run, that is still known after systemctl reset-failed. It is false if systemd knows no main process.
 func (u *Unit) HasEndedByItself() bool {
-	// A stop makes the unit leave the state active before the process ends.
-	wasStopped := u.WasActive && u.Deactivated < u.MainExited
-	return u.IsDown() && u.MainExited != 0 && !wasStopped
+	return u.IsDown() && u.MainExited != 0 && !u.wasDeactivatedFirst()
+}
+
+// wasDeactivatedFirst reports whether a service has left the state active before its main process ended, as it does in a stop.
+func (u *Unit) wasDeactivatedFirst() bool { return u.WasActive && u.Deactivated < u.MainExited }
+
+// seemsStopped reports whether the last run of a service looks as if a stop had ended it. It leaves out the runs that systemd has
+// ended of its own accord, but is wrong about a daemon that announces its own exit with STOPPING=1.
+func (u *Unit) seemsStopped() bool {
+	wasKilled := u.Result.isKill() || (u.Result.IsTimeout() && u.HasTimeLimit())
+	return u.wasDeactivatedFirst() && !wasKilled
 }
 
 // IsEndByDesign reports whether a run with this result has exited cleanly or has reached its RuntimeMaxSec=, as workers do.

@@ -96,6 +96,20 @@ func TestEndsByItself(t *testing.T) {
 	}
 }
 
+func TestStopIsKnownWithoutTheJournal(t *testing.T) {
+	for _, version := range versions {
+		recorded := readRecordings(t, version)
+		for name, want := range map[string]bool{
+			"exit-143": true, "stopped-with-other": true,
+			"exit-0": false, "exit-1": false, "start-limit": false, "time-limit": false, "start-timeout": false,
+		} {
+			if got := recorded[name].unit().seemsStopped(); got != want {
+				t.Errorf("with systemd %s, %s seems stopped: %t, want %t", version, name, got, want)
+			}
+		}
+	}
+}
+
 var versions = []string{"247", "252", "257"}
 
 func readRecordings(t *testing.T, version string) (recorded map[string]*recording) {

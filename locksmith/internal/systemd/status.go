@@ -87,6 +87,9 @@ func (r Result) IsSuccess() bool { return r.name == "success" }
 // IsTimeout reports whether a start or a stop has taken too long, or the service has reached its RuntimeMaxSec=.
 func (r Result) IsTimeout() bool { return r.name == "timeout" }
 
+// isKill reports whether the watchdog or a lack of memory has ended the run.
+func (r Result) isKill() bool { return r.name == "watchdog" || r.name == "oom-kill" }
+
 // IsSkipped reports whether ExecCondition= has kept the service from running.
 func (r Result) IsSkipped() bool { return r.name == "exec-condition" }
 

@@ -12,8 +12,9 @@ import (
 // Unit is what systemd says about a unit of any type at one moment. What only services have is zero for the others, and so
 // is what the running version of systemd lacks.
 type Unit struct {
-	ID   string // its own name, also if it was read by an alias
-	Load Load
+	ID    string   // its own name, also if it was read by an alias
+	Names []string // ID and its aliases
+	Load  Load
 	Activity
 	Result Result
 	HasJob bool // a start, a stop or a restart is queued or runs

@@ -1,6 +1,7 @@
 package daemons_test
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -107,6 +108,19 @@ func followDB(n *night) {
 	n.app.WantedBy = []string{n.db.ID}
 }
 
+// linkAtRuntime leaves app with only a link that the next boot will not have.
+func linkAtRuntime(n *night) { n.app.RuntimeStarters = n.app.Enable().WantedBy }
+
+// helpDB makes db an on-demand service, and app its helper.
+func helpDB(n *night) {
+	n.socket = n.systemd.Add("db.socket").Enable()
+	n.db.WantedBy, n.db.Triggers = nil, []string{n.socket.ID}
+	n.app.WantedBy, n.app.BindsTo = []string{n.db.ID}, []string{n.db.ID}
+}
+
+func stopDB(n *night)   { n.db.Stop() }
+func failStop(n *night) { n.app.FailStop() }
+
 func all(steps ...step) step {
 	return func(n *night) {
 		for _, s := range steps {
@@ -164,6 +178,34 @@ func TestSituations(t *testing.T) {
 		"its target was started by hand": {
 			before: func(n *night) { n.app.WantedBy = []string{n.systemd.Add("app.target").ID} }, update: all(reboot, stop, disable), want: left,
 		},
+
+		"runtime link, gone after the reboot":  {before: linkAtRuntime, update: all(reboot, stop, disable), want: left},
+		"runtime link, fails after the reboot": {before: linkAtRuntime, update: all(reboot, breakApp, disable), want: dead},
+		"runtime link, cannot start":           {before: linkAtRuntime, update: breakApp, starts: 1, want: dead},
+		"runtime link replaces its own":        {update: linkAtRuntime, want: daemons.Verdict{Disabled: app}},
+		"runtime link, and an enabled unit wants it": {
+			before: all(linkAtRuntime, func(n *night) { n.app.WantedBy = []string{"multi-user.target", n.db.ID} }),
+			update: all(reboot, stop, disable), want: dead,
+		},
+
+		"helper rests with its owner":     {before: helpDB, afterHooks: all(stop, stopDB)},
+		"helper is tried after an update": {before: helpDB, update: all(stop, stopDB), starts: 2},
+		"helper fails":                    {before: helpDB, afterHooks: all(breakApp, stopDB), want: dead},
+		"helper ends without its owner":   {before: helpDB, afterHooks: stop, want: dead},
+		"helper of an owner that crashes": {
+			before: helpDB, afterHooks: all(stop, func(n *night) { n.db.Fail() }), want: daemons.Verdict{Dead: []string{"app.service", "db.service"}},
+		},
+		"helper of an owner without its socket": {
+			before: helpDB, afterHooks: all(stop, stopDB, stopSocket), want: daemons.Verdict{Dead: []string{"app.service", "db.service"}},
+		},
+		"enabled, and bound to an idle service": {
+			before: all(helpDB, func(n *night) { n.app.Enable() }), afterHooks: all(stop, stopDB), want: dead,
+		},
+
+		"failed in a stop before the update":  {before: failStop},
+		"failed in a stop, and started by it": {before: failStop, update: breakApp, starts: 1, want: dead},
+		"fails in a stop by the update":       {update: failStop, starts: 1},
+		"fails in a stop in the soak":         {afterHooks: failStop, want: dead},
 
 		"not enabled, and moved by the drain": {before: disable, drain: stop, want: left},
 		"not enabled, with its socket":        {before: all(disable, listen, disableSocket), update: all(stop, stopSocket), want: dead},
@@ -338,9 +380,11 @@ func TestPackageOfARetryCannotExcuseItsDaemon(t *testing.T) {
 
 func TestOnlyARetryExcusesADisabledDaemon(t *testing.T) {
 	for name, update := range map[string]step{
-		"it runs":        disable,
-		"it is down":     all(stop, disable),
-		"it is unlinked": unlink,
+		"it runs":                disable,
+		"it is down":             all(stop, disable),
+		"it is unlinked":         unlink,
+		"it has a socket":        all(listen, stop, disable, stopSocket, disableSocket),
+		"it has a name on D-Bus": all(stop, disable, func(n *night) { n.app.BusName = "org.example.App" }),
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
@@ -463,12 +507,18 @@ func TestDaemonThatIsEnabledAgainLosesItsExcuse(t *testing.T) {
 }
 
 func TestCanaryNamesItsStoppedDaemonEachNight(t *testing.T) {
+	t.Run("clean stop", func(t *testing.T) { checkStoppedDaemon(t, stop) })
+	t.Run("failed stop", func(t *testing.T) { checkStoppedDaemon(t, failStop) })
+}
+
+func checkStoppedDaemon(t *testing.T, stop step) {
 	n := newNight(t)
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	stop(n)
 	for range 2 {
 		n.Vouched.Add(list)
 		list = must.Get(n.Record(t.Context(), nil, recordedAt))
+		list = must.Get(n.AddNew(t.Context(), list, installedAt))
 		if started := must.Get(n.Start(t.Context(), list)); len(started) > 0 {
 			t.Errorf("%q were started", started)
 		}
@@ -556,6 +606,7 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		"has failed":        {since: breakApp, counts: true},
 		"keeps crashing":    {since: func(n *night) { n.app.Restart(systemdtest.Signal, recordedAt) }, counts: true},
 		"was stopped":       {since: stop},
+		"failed in a stop":  {since: failStop},
 		"has exited with 0": {since: func(n *night) { n.app.Exit(0) }, counts: true},
 		"lost its process":  {since: func(n *night) { n.app.Activity = systemdtest.Exited }, counts: true},
 		"failure was reset": {since: func(n *night) { n.app.Exit(1) }, counts: true},
@@ -577,5 +628,66 @@ func TestWhatACanaryMustRun(t *testing.T) {
 				t.Errorf("the failing daemons are %q with the list %+v; want app among them: %t", failing, list, c.counts)
 			}
 		})
+	}
+}
+
+func TestCanaryDoesNotMissAHelperThatRests(t *testing.T) {
+	n := newNight(t)
+	helpDB(n)
+	n.Vouched.Add(must.Get(n.Record(t.Context(), nil, recordedAt)))
+	n.app.Exit(0)
+	stopDB(n)
+
+	if list := must.Get(n.Record(t.Context(), nil, judgedAt)); list.Has(n.app.ID) {
+		t.Errorf("the list is %+v, want none with the helper", list)
+	}
+}
+
+// Release 8 took a daemon with a runtime link for enabled, and its update can install this release.
+func TestListOfRelease8(t *testing.T) {
+	const saved = `[{"name":"app.service","recorded_at":"2020-01-01T02:00:00Z","boot_id":"first","starts_at_boot":true}]`
+	app := []string{"app.service"}
+	for name, c := range map[string]struct {
+		installed, later step
+		want             daemons.Verdict
+	}{
+		"runtime link":              {installed: linkAtRuntime},
+		"runtime link and a reboot": {installed: linkAtRuntime, later: all(reboot, stop, disable), want: daemons.Verdict{Left: app}},
+		"disabled":                  {installed: disable, want: daemons.Verdict{Disabled: app}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNight(t)
+			var list daemons.List
+			must.Succeed(json.Unmarshal([]byte(saved), &list))
+			c.installed(n)
+			if c.later != nil {
+				list = must.Get(n.AddNew(t.Context(), list, installedAt))
+				c.later(n)
+			}
+
+			if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !reflect.DeepEqual(got, c.want) {
+				t.Errorf("the verdict is %+v, want %+v", got, c.want)
+			}
+		})
+	}
+}
+
+func TestAdviceForADisabledDaemon(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, update step
+		want           string
+	}{
+		"ordinary": {nil, disable, "stop it here, disable and stop it on"},
+		"socket":   {listen, all(disable, disableSocket), "stop it and app.socket here, disable and stop them on"},
+		"D-Bus":    {func(n *night) { n.app.BusName = "org.example.App" }, disable, "mask it if D-Bus starts it again"},
+		"helper":   {helpDB, disableSocket, "db.service was disabled"},
+	} {
+		n := newNight(t)
+		c.before.take(n)
+		list := must.Get(n.Record(t.Context(), nil, recordedAt))
+		c.update(n)
+		if got := n.Explain(t.Context(), list, n.app.ID); !strings.Contains(got, c.want) {
+			t.Errorf("%s: the advice is %q, want %q in it", name, got, c.want)
+		}
 	}
 }

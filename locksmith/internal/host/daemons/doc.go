@@ -5,6 +5,9 @@
 //	Record ──► handover ──► NoteHandover ──► drain ──► NoteDrain ──► install ──► AddNew
 //	       ──► reboot, if any ──► Start ──► undrain ──► Judge, again and again
 //
+// A daemon is enabled if each boot starts it, directly or through other units. A helper is a unit that comes and goes with an
+// on-demand service, its owner.
+//
 // The caller saves the list, and gives it to the next Record. So a daemon that an update has broken counts against the next update too.
 // A canary also has a [Memory], so that a daemon which dies between two updates counts against the second.
 // Package systemd says what the state of one unit means.

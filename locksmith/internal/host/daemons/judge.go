@@ -47,6 +47,9 @@ func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now ti
 	if d.IsBroken {
 		return nil
 	}
+	if err := m.correctEarlier(ctx, d); err != nil {
+		return err
+	}
 
 	c, err := m.read(ctx, d.Name)
 	if err != nil {
@@ -133,8 +136,11 @@ func isDown(state systemd.State) bool {
 	return state == systemd.Failed || state == systemd.Stopped || state == systemd.Exited
 }
 
-// isDead is isDown, and also holds for an idle daemon that demand cannot start.
+// isDead is isDown, and also holds for an idle daemon that demand cannot start. A helper that rests with its owner is not dead.
 func (m Machine) isDead(ctx context.Context, c *systemd.Unit) (bool, error) {
+	if rests, err := m.restsWithOwner(ctx, c); err != nil || rests {
+		return false, err
+	}
 	if state := c.State(); state != systemd.Idle {
 		return isDown(state), nil
 	}
@@ -189,8 +195,11 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *systemd.Unit) (bool,
 		return false, err
 	}
 
-	if d.StartsAtBoot { // a package can disable it as well as an operator can
-		return !d.isEnabled(), nil
+	if d.isEnabled() { // a package can disable it as well as an operator can
+		return false, nil
+	}
+	if d.StartsAtBoot { // what has started it may be gone, but that does not make it fail
+		return c.IsInactive() || d.IsElected || !d.ExcusedAt.IsZero(), nil
 	}
 
 	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if it

@@ -38,12 +38,15 @@ type Daemon struct {
 	// File is its unit file or, if that is a link, the path by which it was enabled. It is empty if that is unknown.
 	File string `json:"file,omitempty"`
 
+	// KnowsLinks says that MayLeave takes runtime links into account. It is false in the lists of release 8 and earlier.
+	KnowsLinks bool `json:"knows_links,omitempty"`
+
 	// HadFailed says that it had died or was crashing, and counts all the same: see [Memory].
 	HadFailed bool `json:"had_failed,omitempty"`
 	// WasStopped says that it ran in an earlier update of a canary, and that systemd has stopped it since. IsBroken is set too.
 	WasStopped bool `json:"was_stopped,omitempty"`
-	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device or a target that
-	// somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
+	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device, a runtime link or
+	// a target that somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
 	MayLeave bool `json:"may_leave,omitempty"`
 	// WasJudged says that the checks have looked at the daemon since the last installation, and have reported it if it was disabled.
 	WasJudged bool `json:"judged,omitempty"`
@@ -173,15 +176,46 @@ func (m Machine) acceptDisabling(ctx context.Context, d *Daemon, now time.Time) 
 	if err != nil {
 		return err
 	}
-	if isDown(c.State()) {
+	if state := c.State(); isDown(state) || state == systemd.Idle { // one with a socket or a name on D-Bus is idle after a stop
 		d.MayLeave, d.ExcusedAt = true, now.UTC()
 	}
+	return nil
+}
+
+// correctEarlier corrects an entry of an earlier release, which took a daemon with a runtime link for enabled. That works only
+// while the link exists, so it must precede the reboot.
+func (m Machine) correctEarlier(ctx context.Context, d *Daemon) error {
+	if d.KnowsLinks || !d.isEnabled() {
+		return nil
+	}
+
+	c, err := m.read(ctx, d.Name)
+	if err != nil {
+		return err
+	}
+
+	isLinked, err := m.reaches(ctx, c, starters, isDefaultTarget)
+	if err != nil {
+		return err
+	}
+
+	isEnabled, err := m.isEnabled(ctx, c)
+	if err != nil {
+		return err
+	}
+	d.MayLeave, d.KnowsLinks = isLinked && !isEnabled, true
 	return nil
 }
 
 // AddNew returns a list with the enabled daemons that the installation has started, such as one whose unit has a new name.
 // A daemon that a retry has excused counts again if the installation has started it, because the other machines will run it too.
 func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, error) {
+	for i := range list {
+		if err := m.correctEarlier(ctx, &list[i]); err != nil {
+			return list, err
+		}
+	}
+
 	err := m.eachDaemon(ctx, now, func(d Daemon, c *systemd.Unit) {
 		if i := list.index(d.Name); i >= 0 && !list[i].ExcusedAt.IsZero() && c.StartedAt.After(list[i].ExcusedAt) {
 			list[i].MayLeave, list[i].ExcusedAt = false, time.Time{}
@@ -195,7 +229,8 @@ func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, er
 	return list, err
 }
 
-// eachDaemon visits the daemons that run, start, have failed or wait for a connection.
+// eachDaemon visits the daemons that run, start, have failed or wait for a connection. One that was stopped is none of
+// these, whatever the result of its stop was.
 func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemon, *systemd.Unit)) error {
 	names, err := m.Systemd.StartedServices(ctx)
 	if err != nil {
@@ -227,7 +262,7 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 		if err != nil {
 			return err
 		}
-		if !isDaemon {
+		if !isDaemon || m.hasFailedInStop(ctx, c) {
 			continue
 		}
 
@@ -239,7 +274,7 @@ func (m Machine) eachDaemon(ctx context.Context, now time.Time, visit func(Daemo
 		visit(Daemon{
 			Name: name, RecordedAt: now.UTC(), BootID: m.BootID,
 			StartsAtBoot: startsAtBoot, MayLeave: startsAtBoot && !isEnabled, IsElected: isGated(c), IsJob: c.IsJob(),
-			IsIdle: c.State() == systemd.Idle, File: linkedFile(c.File),
+			IsIdle: c.State() == systemd.Idle, File: linkedFile(c.File), KnowsLinks: true,
 		}, c)
 	}
 	return nil

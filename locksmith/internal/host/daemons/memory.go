@@ -63,12 +63,20 @@ func (m Machine) addMissing(ctx context.Context, list List, now time.Time) (List
 			continue
 		}
 
+		rests, err := m.restsWithOwner(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		if rests {
+			continue
+		}
+
 		hasDied, err := m.hasDied(ctx, c)
 		if err != nil {
 			return nil, err
 		}
 		list = append(list, Daemon{
-			Name: name, RecordedAt: now.UTC(), BootID: m.BootID, StartsAtBoot: true, File: linkedFile(c.File),
+			Name: name, RecordedAt: now.UTC(), BootID: m.BootID, StartsAtBoot: true, File: linkedFile(c.File), KnowsLinks: true,
 			HadFailed: hasDied, IsBroken: !hasDied, WasStopped: !hasDied,
 		})
 	}
@@ -77,7 +85,7 @@ func (m Machine) addMissing(ctx context.Context, list List, now time.Time) (List
 
 // hasDied reports whether a daemon is down although nobody has stopped it.
 func (m Machine) hasDied(ctx context.Context, c *systemd.Unit) (bool, error) {
-	if c.HasFailed() || c.HasExited() || c.HasEndedByItself() {
+	if c.HasExited() || ((c.HasFailed() || c.HasEndedByItself()) && !m.Systemd.WasStopped(ctx, c)) {
 		return true, nil
 	}
 	return m.lacksRequirement(ctx, c)

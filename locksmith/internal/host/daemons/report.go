@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
 // Explain says what is wrong with a failing daemon of a list, and what an operator can do.
@@ -16,16 +18,38 @@ func (m Machine) Explain(ctx context.Context, list List, name string) string {
 	advice := "restart, mask or remove it"
 	switch {
 	case isDisabled:
-		return name + " was disabled during an update; enable it again, or its socket, target or linked unit file. " +
-			"If that is meant, stop it here, disable and stop it on the remaining machines, and retry"
+		return m.explainDisabled(ctx, list, name)
 	case d.HadFailed && d.RestartedIn == "": // otherwise the new version has had its chance
 		return fmt.Sprintf("%s had failed before the update, or had exited, but a canary must run it (journalctl -u %[1]s); %s", name, advice)
 	case d.IsStranded:
 		advice = "it stops with an elected service: give it PartOf=, or use Wants= and start it"
-	case !d.StartsAtBoot && !d.IsElected:
+	case !d.isEnabled() && !d.IsElected:
 		advice = "if it may stay down, retry after systemctl reset-failed " + name
 	}
 	return fmt.Sprintf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", name, advice)
+}
+
+// explainDisabled names all units that an operator must stop to go on without a disabled daemon: a socket would start it again.
+func (m Machine) explainDisabled(ctx context.Context, list List, name string) string {
+	c, err := m.read(ctx, name)
+	if err != nil {
+		c = &systemd.Unit{ID: name} // the advice for an ordinary daemon is the best that is left
+	}
+	if owner, _ := m.ownerOf(ctx, c); owner != nil && list.Has(owner.ID) { // nobody can enable or disable a helper
+		c = owner
+	}
+
+	units, them := "it", "it"
+	if others := slices.Concat(c.Triggers, c.Activates); len(others) > 0 {
+		units, them = "it and "+strings.Join(others, ", "), "them"
+	}
+
+	text := fmt.Sprintf("%s was disabled during an update; enable it again, or its socket, target or linked unit file. "+
+		"If that is meant, stop %s here, disable and stop %s on the remaining machines, and retry", c.ID, units, them)
+	if c.BusName != "" {
+		text += "; mask it if D-Bus starts it again"
+	}
+	return text
 }
 
 // Warnings names the services that do not run after an update, and do not count against it.
@@ -64,8 +88,9 @@ func (m Machine) Warnings(ctx context.Context, list List, now time.Time) (warnin
 	}
 
 	slices.Sort(failed)
+	named := slices.Concat(verdict.Left, stopped)
 	failed = slices.DeleteFunc(failed, func(name string) bool {
-		return !strings.HasSuffix(name, ".service") || strings.HasPrefix(name, "locksmith-") || slices.Contains(verdict.Left, name)
+		return !strings.HasSuffix(name, ".service") || strings.HasPrefix(name, "locksmith-") || slices.Contains(named, name)
 	})
 	if len(failed) > 0 {
 		warnings = append(warnings, "failed services have not tried the update: "+strings.Join(failed, ", "))

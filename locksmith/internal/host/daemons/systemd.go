@@ -14,6 +14,8 @@ type Systemd interface {
 	Unit(ctx context.Context, name string) (systemd.Unit, error)
 	Processes(ctx context.Context, unit string) ([]systemd.Process, error)
 	LastResult(ctx context.Context, unit string) systemd.Result
+	WasStopped(ctx context.Context, unit *systemd.Unit) bool
+	RuntimeStarters(ctx context.Context, unit *systemd.Unit) ([]string, error)
 	Start(ctx context.Context, unit string) error
 	QueueRestart(ctx context.Context, unit string) error
 }

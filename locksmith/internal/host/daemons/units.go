@@ -98,16 +98,39 @@ func (m Machine) followsElection(ctx context.Context, service *systemd.Unit) (bo
 
 // startsAtBoot reports whether a target of this boot or a device pulls a service in, also through other units.
 func (m Machine) startsAtBoot(ctx context.Context, service *systemd.Unit) (bool, error) {
-	return m.reaches(ctx, service, starters, func(c *systemd.Unit) bool {
-		isTarget := strings.HasSuffix(c.ID, ".target") && !c.IsDown()
-		// multi-user.target is down if the update has broken a unit that it requires.
-		return isTarget || c.ID == "multi-user.target" || strings.HasSuffix(c.ID, ".device")
-	})
+	return m.reaches(ctx, service, starters, isBootRoot)
+}
+
+// isBootRoot reports whether a unit is a target of this boot or a device.
+func isBootRoot(c *systemd.Unit) bool {
+	isTarget := strings.HasSuffix(c.ID, ".target") && !c.IsDown()
+	// multi-user.target is down if the update has broken a unit that it requires.
+	return isTarget || c.ID == "multi-user.target" || strings.HasSuffix(c.ID, ".device")
 }
 
 // isEnabled reports whether each boot starts a service. Unlike startsAtBoot, that does not depend on what has happened in this one.
 func (m Machine) isEnabled(ctx context.Context, service *systemd.Unit) (bool, error) {
-	return m.reaches(ctx, service, starters, isDefaultTarget)
+	return m.reachesAtNextBoot(ctx, service, isDefaultTarget)
+}
+
+// reachesAtNextBoot reports whether a unit that meets a condition pulls a service in, without the links that end with this boot.
+func (m Machine) reachesAtNextBoot(ctx context.Context, service *systemd.Unit, isGoal func(*systemd.Unit) bool) (bool, error) {
+	var linksErr error
+	lastingStarters := func(c *systemd.Unit) []string {
+		runtime, err := m.Systemd.RuntimeStarters(ctx, c)
+		if err != nil {
+			linksErr = fmt.Errorf("links to %s: %w", c.ID, err)
+		}
+		return without(starters(c), runtime)
+	}
+
+	isReached, err := m.reaches(ctx, service, lastingStarters, isGoal)
+	return isReached, errors.Join(err, linksErr)
+}
+
+// without removes some names from a list, which it changes.
+func without(names, unwanted []string) []string {
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(unwanted, name) })
 }
 
 func isDefaultTarget(c *systemd.Unit) bool {
@@ -129,7 +152,7 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 	}
 
 	// Any other target may be active only in this boot.
-	startsAtBoot, err := m.reaches(ctx, c, starters, func(c *systemd.Unit) bool {
+	startsAtBoot, err := m.reachesAtNextBoot(ctx, c, func(c *systemd.Unit) bool {
 		return isDefaultTarget(c) || strings.HasSuffix(c.ID, ".device")
 	})
 	return !startsAtBoot, err
@@ -157,6 +180,12 @@ func linkedFile(path string) string {
 		return target
 	}
 	return filepath.Join(filepath.Dir(path), target)
+}
+
+// hasFailedInStop reports whether a unit is in the state failed only because of how it has ended when systemd was told to stop it.
+// A JVM exits with 143 then.
+func (m Machine) hasFailedInStop(ctx context.Context, c *systemd.Unit) bool {
+	return c.HasFailed() && m.Systemd.WasStopped(ctx, c)
 }
 
 // lacksRequirement reports whether something that a service requires has failed or is missing.

@@ -26,10 +26,12 @@ type Manager struct {
 // Unit is a unit whose state a test changes.
 type Unit struct {
 	systemd.Unit
-	Command    string         // of its process
-	LastResult systemd.Result // of the run before a restart
-	FailsStart bool
-	OnStart    func() // may be nil
+	Command         string         // of its process
+	LastResult      systemd.Result // of the run before a restart
+	FailsStart      bool
+	WasStopped      bool     // an order has ended its last run
+	RuntimeStarters []string // those of WantedBy whose links the next boot will not have
+	OnStart         func()   // may be nil
 }
 
 // Add adds a unit that has been running for a long time, and that nothing starts at a boot.
@@ -63,7 +65,7 @@ func (u *Unit) Enable() *Unit {
 func (u *Unit) Run(at time.Time) {
 	u.Activity, u.Result = Running, Success
 	u.ActiveSince = at
-	u.Restarts = 0
+	u.Restarts, u.WasStopped = 0, false
 	u.Starts++
 }
 
@@ -77,7 +79,13 @@ func (u *Unit) Exit(code int32) {
 }
 
 // Fail ends the unit with an error.
-func (u *Unit) Fail() { u.Activity, u.Result = Failed, ExitCode }
+func (u *Unit) Fail() { u.Activity, u.Result, u.WasStopped = Failed, ExitCode, false }
+
+// FailStop is the stop of a daemon that exits with an error when it gets SIGTERM, as a JVM does.
+func (u *Unit) FailStop() {
+	u.Fail()
+	u.WasStopped = true
+}
 
 // Break is Fail for a unit that also fails at each start.
 func (u *Unit) Break() {
@@ -149,6 +157,22 @@ func (m *Manager) Processes(_ context.Context, name string) (all []systemd.Proce
 func (m *Manager) LastResult(_ context.Context, name string) (result systemd.Result) {
 	m.Change(name, func(u *Unit) { result = u.LastResult })
 	return result
+}
+
+// WasStopped returns the WasStopped of the unit.
+func (m *Manager) WasStopped(_ context.Context, unit *systemd.Unit) (wasStopped bool) {
+	m.Change(unit.ID, func(u *Unit) { wasStopped = u != nil && u.WasStopped })
+	return wasStopped
+}
+
+// RuntimeStarters returns the RuntimeStarters of the unit.
+func (m *Manager) RuntimeStarters(_ context.Context, unit *systemd.Unit) (starters []string, _ error) {
+	m.Change(unit.ID, func(u *Unit) {
+		if u != nil {
+			starters = u.RuntimeStarters
+		}
+	})
+	return starters, nil
 }
 
 // Start is QueueRestart, but leaves an active unit alone, as systemd does.
