@@ -26,10 +26,10 @@ func (Manager) LastResult(ctx context.Context, unit string) Result {
 	return Result{end.Result}
 }
 
-// WasStopped reports whether a unit is down because systemd was told to stop it, whatever the result of that stop was. Only a stop
-// job proves that, and the journal has it. If the journal no longer has the end of the unit's last run, the unit's times decide.
+// WasStopped reports whether a unit is down because systemd was told to stop it, whatever the result of that stop was. The journal
+// has the stop job. If the journal no longer has the end of the unit's last run, the unit's times decide.
 func (Manager) WasStopped(ctx context.Context, u *Unit) bool {
-	if !u.IsDown() {
+	if !u.IsDown() || u.hasDiedFirst() {
 		return false
 	}
 

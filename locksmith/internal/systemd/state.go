@@ -53,11 +53,15 @@ func (u *Unit) HasEndedByItself() bool {
 // wasDeactivatedFirst reports whether a service has left the state active before its main process ended, as it does in a stop.
 func (u *Unit) wasDeactivatedFirst() bool { return u.WasActive && u.Deactivated < u.MainExited }
 
-// seemsStopped reports whether the last run of a service looks as if a stop had ended it. It leaves out the runs that systemd has
-// ended of its own accord, but is wrong about a daemon that announces its own exit with STOPPING=1.
+// hasDiedFirst reports whether the last run of a service was over before a stop could have ended it. A stop job can follow all the
+// same, if the service requires a unit that is bound to it.
+func (u *Unit) hasDiedFirst() bool { return (u.WasActive && u.HasEndedByItself()) || u.Result.isKill() }
+
+// seemsStopped reports whether the times of a service look like those after a stop. It is wrong about a daemon that announces its own
+// exit with STOPPING=1.
 func (u *Unit) seemsStopped() bool {
-	wasKilled := u.Result.isKill() || (u.Result.IsTimeout() && u.HasTimeLimit())
-	return u.wasDeactivatedFirst() && !wasKilled
+	hasReachedLimit := u.Result.IsTimeout() && u.HasTimeLimit()
+	return u.wasDeactivatedFirst() && !hasReachedLimit
 }
 
 // IsEndByDesign reports whether a run with this result has exited cleanly or has reached its RuntimeMaxSec=, as workers do.

@@ -110,6 +110,17 @@ func TestStopIsKnownWithoutTheJournal(t *testing.T) {
 	}
 }
 
+func TestStopJobAfterACrashIsNoStop(t *testing.T) {
+	for _, version := range versions {
+		recorded := readRecordings(t, version)
+		for name, want := range map[string]bool{"exit-1": true, "exit-0": true, "exit-143": false, "stopped-with-other": false} {
+			if got := recorded[name].unit().hasDiedFirst(); got != want {
+				t.Errorf("with systemd %s, %s has died first: %t, want %t", version, name, got, want)
+			}
+		}
+	}
+}
+
 var versions = []string{"247", "252", "257"}
 
 func readRecordings(t *testing.T, version string) (recorded map[string]*recording) {

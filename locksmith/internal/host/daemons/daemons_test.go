@@ -181,6 +181,7 @@ func TestSituations(t *testing.T) {
 
 		"runtime link, gone after the reboot":  {before: linkAtRuntime, update: all(reboot, stop, disable), want: left},
 		"runtime link, fails after the reboot": {before: linkAtRuntime, update: all(reboot, breakApp, disable), want: dead},
+		"runtime link, removed after a stop":   {before: linkAtRuntime, drain: all(failStop, disable), want: left},
 		"runtime link, cannot start":           {before: linkAtRuntime, update: breakApp, starts: 1, want: dead},
 		"runtime link replaces its own":        {update: linkAtRuntime, want: daemons.Verdict{Disabled: app}},
 		"runtime link, and an enabled unit wants it": {

@@ -198,8 +198,9 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *systemd.Unit) (bool,
 	if d.isEnabled() { // a package can disable it as well as an operator can
 		return false, nil
 	}
-	if d.StartsAtBoot { // what has started it may be gone, but that does not make it fail
-		return c.IsInactive() || d.IsElected || !d.ExcusedAt.IsZero(), nil
+	if d.StartsAtBoot { // the link, device or target that started it is gone, which explains a stop but no failure
+		isExcused := d.IsElected || !d.ExcusedAt.IsZero()
+		return isExcused || c.IsInactive() || m.hasFailedInStop(ctx, c), nil
 	}
 
 	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if it
