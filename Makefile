@@ -138,6 +138,10 @@ test-systemd-%: build bin/_debian/%
 bin/_debian/%:
 	e2e/machines/debian-tree.sh $* $@
 
+.PRECIOUS: bin/_debian/server-%
+bin/_debian/server-%:
+	e2e/machines/server-tree.sh $* $@
+
 vet-darwin:
 	GOOS=darwin $(GO) vet ./cmd/coordctl/...
 

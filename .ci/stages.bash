@@ -39,7 +39,8 @@ declare -A needs=(
   [compatibility]="$programs make:released make:nfpm etcd-server lintian rpm systemd"
   [libraries]="$programs $libraries make:released curl jq sqlite3 python3-eventlet python3-gevent python3-gunicorn python3-uvicorn"
   [ansible]="$booting ansible-core ansible-lint gpg gpg-agent needrestart openssh-client openssh-server prometheus python3-apt"
-  [second-day]="$booting $guests make:released conda:seaweedfs awscli gpg gpg-agent rclone unattended-upgrades"
+  [second-day]="$booting $guests make:released conda:seaweedfs awscli gpg gpg-agent rclone unattended-upgrades
+    debian-archive-keyring mmdebstrap"
   [simulation]=''
   [mutants]='make:peers'
   [systemd]="$booting debian-archive-keyring mmdebstrap nginx"
@@ -65,6 +66,8 @@ earlier_tests=EarlierRelease
 second_day_tests='SecondDay|TestServiceWithParts|TestFloatingAddress'
 # Those of them that are about lock-timer@ and lock-leader@.
 unit_tests='SecondDay.*(Job|Timer|LateStarts|UnitSettings|Outage|Hazards)|TestServiceWithParts|TestFloatingAddress'
+# The one whose machines boot from a tree with Debian's own daemons.
+server_test=TestSecondDayOfOrdinaryServers
 
 # tested_packages TAGS prints the packages of the main module that have tests.
 tested_packages() {
@@ -128,9 +131,11 @@ run_stage() {
         packages_of machines | test_packages test-long RUN=TestAnsibleNights &&
         packages_of machines | test_packages test-long RUN=TestAnsible SKIP='TestAnsible(Setup|Nights)'
       ;;
-    second-day) # Each half gets the whole time limit of a package.
-      packages_of machines | test_packages test-long RUN="$second_day_tests" SKIP="$unit_tests" &&
-        packages_of machines | test_packages test-long RUN="$unit_tests"
+    second-day) # Each part gets the whole time limit of a package.
+      packages_of machines | test_packages test-long RUN="$second_day_tests" SKIP="$unit_tests|$server_test" &&
+        packages_of machines | test_packages test-long RUN="$unit_tests" &&
+        make bin/_debian/server-bookworm &&
+        packages_of machines | test_packages test-long RUN=$server_test
       ;;
     long) packages_of long | test_packages test-long ;;
     *) packages_of "$1" | test_packages test-long SKIP=$earlier_tests ;;

@@ -99,6 +99,9 @@ func (f *Fleet) check(err error) {
 // Spec describes a machine.
 type Spec struct {
 	Name string // host name: lower case letters and digits, at most 12
+	// Tree is an installed system. The machine boots from its /usr with a copy of its /etc and /var, and so runs its enabled
+	// services. Without a tree, the machine has the host's programs and none of its services.
+	Tree string
 	// Programs are files of the host that the machine can read: paths on the host by paths in the machine.
 	Programs map[string]string
 	// Files are the contents of more files, by path.

@@ -82,22 +82,32 @@ func (m *Machine) install() {
 	for _, name := range []string{"bin", "lib", "lib64", "sbin"} {
 		check(os.Symlink("usr/"+name, m.path(name)))
 	}
-	layers := fmt.Sprintf("lowerdir=%s,upperdir=%s/upper,workdir=%[2]s/work", systemPath("/usr"), m.dir)
+	usr, cp := m.sources()
+	layers := fmt.Sprintf("lowerdir=%s,upperdir=%s/upper,workdir=%[2]s/work", usr, m.dir)
 	check(syscall.Mount("overlay", m.path("usr"), "overlay", 0, layers))
 	if m.spec.Disk != "" {
 		m.mountDisk()
-	}
-	cp := exec.Command("cp", "-a", "-t", m.path("etc"))
-	for _, name := range hostFiles {
-		if _, err := os.Lstat(systemPath("/etc/" + name)); err == nil {
-			cp.Args = append(cp.Args, systemPath("/etc/"+name))
-		}
 	}
 	check(experiment.Exec(cp))
 	m.writeFiles()
 	// As the scripts of packages do after the installation.
 	check(experiment.Exec(exec.Command("systemd-sysusers", "--root="+m.path())))
 	check(os.Link(pipePath, m.path("harness/events")))
+}
+
+// sources returns the directory that becomes the machine's /usr, and the command that copies its other files.
+func (m *Machine) sources() (usr string, cp *exec.Cmd) {
+	if tree := m.spec.Tree; tree != "" {
+		return tree + "/usr", exec.Command("cp", "-a", "-t", m.path(), tree+"/etc", tree+"/srv", tree+"/var")
+	}
+
+	cp = exec.Command("cp", "-a", "-t", m.path("etc"))
+	for _, name := range hostFiles {
+		if _, err := os.Lstat(systemPath("/etc/" + name)); err == nil {
+			cp.Args = append(cp.Args, systemPath("/etc/"+name))
+		}
+	}
+	return systemPath("/usr"), cp
 }
 
 // erase deletes the files of the machine, which must be off.
