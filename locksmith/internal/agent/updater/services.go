@@ -226,7 +226,11 @@ func (u *Updater) crashPeriod() time.Duration {
 // RetireDaemons removes the daemons that have passed from the list when the trial of the last update is over.
 // An operator may then stop them.
 func (u *Updater) RetireDaemons(ctx context.Context, now time.Time) {
-	if !u.canary.KnowsSoak() || u.isOnTrial(now) || now.Sub(u.daemonsRetired).Abs() < retirePoll {
+	if !u.canary.KnowsSoak() || u.isOnTrial(now) {
+		u.daemonsRetired = time.Time{} // the first look follows the trial immediately, however recent the last one was
+		return
+	}
+	if now.Sub(u.daemonsRetired).Abs() < retirePoll {
 		return
 	}
 	u.daemonsRetired = now
