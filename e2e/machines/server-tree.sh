@@ -5,13 +5,8 @@
 # there has their packages and that of the C library, so that a test can install them again without a network.
 set -eu
 suite=$1 tree=$2
-daemons='at avahi-daemon chrony cockpit-ws cron memcached nfs-common nginx openssh-server postfix postgresql-common redis-server
-  rpcbind rsyslog uuid-runtime'
-case $suite in
-  bullseye) daemons="$daemons policykit-1 tomcat9" ;;
-  *) daemons="$daemons polkitd tomcat10" ;;
-esac
-daemons=$(echo "$daemons" | xargs)
+daemons='at avahi-daemon chrony cockpit-ws cron memcached nfs-common openssh-server polkitd postfix postgresql-common'
+daemons="$daemons redis-server rpcbind rsyslog tomcat10 uuid-runtime"
 
 # shellcheck disable=SC2016 # the hook's shell expands them
 download='mkdir "$1/srv/repository" && cd "$1/srv/repository" && APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get download'

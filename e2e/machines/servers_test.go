@@ -28,8 +28,7 @@ health: {stable_for: 1s, deadline: %s}
 poll: 500ms
 `
 	// offerUpgrades lowers the installed versions of the packages in the repository, so that apt upgrades to Debian's own files.
-	// nginx-light is an empty package that needs the exact version of nginx.
-	offerUpgrades = `dpkg --remove nginx-light; cd ` + repository + `
+	offerUpgrades = `cd ` + repository + `
 for file in $(ls *.deb | grep -v ^site_); do
 	name=${file%%_*}; mv $file $name.deb
 	sed -i "/^Package: $name\$/,/^Version:/ s/^Version:.*/&~/" /var/lib/dpkg/status
@@ -71,7 +70,7 @@ type servers struct {
 }
 
 // TestSecondDayOfOrdinaryServers runs good nights, which need no operator, and then breaks each daemon that the rules are lenient with.
-// E2E_SERVER chooses another release of Debian than bookworm.
+// E2E_SERVER=trixie chooses Debian 13.
 func TestSecondDayOfOrdinaryServers(t *testing.T) {
 	s := newServers(t)
 	for _, night := range []struct {
@@ -206,9 +205,11 @@ func (s *servers) badNight(parts ...string) {
 	s.sh(s.other, "! "+hasVersion("site", s.version))
 }
 
-// awaitDay returns when the canary's agent has closed the last night, which takes up to a minute between nights that are so close.
+// awaitDay returns when the agents have closed the last night, so that an operator may stop daemons.
 func (s *servers) awaitDay() {
-	s.await(s.canary, "! grep "+s.tomcat+" "+daemonList)
+	for _, m := range []*machines.Machine{s.canary, s.other} {
+		s.await(m, "! grep "+s.tomcat+" "+daemonList)
+	}
 }
 
 // upgradeAll lets Debian's scripts and needrestart restart all daemons. That ends the connection to Cockpit, which goes idle in the soak.
@@ -269,7 +270,7 @@ func repairPrograms(paths ...string) string {
 func (s *servers) breakDaemons() {
 	s.use()
 	s.publish(breakPrograms(statd, cockpitWS, java) + "systemctl stop rpc-statd cockpit " + s.tomcat)
-	s.badNight("cockpit-wsinstance-http.service", "rpc-statd.service", s.tomcat)
+	s.badNight("cockpit-wsinstance-http", "rpc-statd.service", s.tomcat)
 
 	s.publish(repairPrograms(statd, cockpitWS, java))
 	s.goodNight(retryUpdate)
@@ -297,6 +298,7 @@ func (s *servers) crashDaemons() {
 // disableDaemons follows the advice for daemons that a socket or D-Bus starts.
 func (s *servers) disableDaemons() {
 	const units = "avahi-daemon.service avahi-daemon.socket rpcbind.service rpcbind.socket uuidd.service uuidd.socket"
+	s.awaitDay()
 	s.sh(s.canary, "systemctl stop rpc-statd; rm /run/systemd/system/remote-fs.target.wants/*; systemctl daemon-reload") // it needs rpcbind
 	s.publish("systemctl disable " + units)
 	s.badNight("rpcbind.service", "uuidd.service", "avahi-daemon.service was disabled", "stop it and avahi-daemon.socket here")
