@@ -276,7 +276,7 @@ bench: bench-programs ## coordd and etcd side by side, each row against its targ
 	$(GO) run ./e2e/bench -json bin/bench.json -html bin/bench.html -markdown bin/bench.md -chart bin/bench.svg
 
 pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/default.pgo; three minutes
-	$(GO) run ./e2e/bench -run '^(production|capacity: (put|get), 300|put, 1,000 clients$$|keys|transaction)' -pgo cmd/coordd/default.pgo
+	$(GO) run ./e2e/bench -run '^(headline: (64|handovers, 16 )|production|capacity: (put|get), 300|put, 1,000 clients$$|keys|transaction)' -pgo cmd/coordd/default.pgo
 
 bench-growth: build peers ## what operations cost as keys, waiters, history and users become more: bin/growth.html
 	$(GO) run ./e2e/bench -growth -json bin/growth.json -html bin/growth.html

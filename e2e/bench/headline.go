@@ -35,7 +35,7 @@ func headlineSetup() setup {
 		{Name: "headline: 64 free locks", measure: freeLocks(lockPrefix), targets: []target{
 			twoRequests, atLeast(perSecond, 1.1), atMost(cpuPerOp, 0.65), atMost(clientCPU, 2.1),
 		}},
-		{Name: "headline: 64 free locks in both layouts", measure: freeLocks(dataPrefix), etcd: never, targets: []target{twoRequests}},
+		{Name: "headline: 64 free locks in both layouts", measure: freeLocks(dataPrefix), targets: []target{twoRequests}},
 		{Name: "headline: a lone lock", measure: loneLock, targets: []target{twoRequests, alone(twoPuts, 1.45)}},
 	}
 	for _, waiters := range []int{2, 16, 256} {
