@@ -1,5 +1,7 @@
 package systemd
 
+import "strings"
+
 // State is the meaning of a unit's properties at one moment. How long a unit must work, and how often it may crash, is for
 // the callers to decide.
 type State string
@@ -57,11 +59,11 @@ func (u *Unit) wasDeactivatedFirst() bool { return u.WasActive && u.Deactivated 
 // same, if the service requires a unit that is bound to it.
 func (u *Unit) hasDiedFirst() bool { return (u.WasActive && u.HasEndedByItself()) || u.Result.isKill() }
 
-// seemsStopped reports whether the times of a service look like those after a stop. It is wrong about a daemon that announces its own
-// exit with STOPPING=1.
+// seemsStopped reports whether the times of a service look like those after a stop. A daemon with Type=notify has the same times
+// if it announces its own exit, so they say nothing about it.
 func (u *Unit) seemsStopped() bool {
 	hasReachedLimit := u.Result.IsTimeout() && u.HasTimeLimit()
-	return u.wasDeactivatedFirst() && !hasReachedLimit
+	return u.wasDeactivatedFirst() && !hasReachedLimit && !strings.HasPrefix(u.Type, "notify")
 }
 
 // IsEndByDesign reports whether a run with this result has exited cleanly or has reached its RuntimeMaxSec=, as workers do.

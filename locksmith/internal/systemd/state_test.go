@@ -110,6 +110,14 @@ func TestStopIsKnownWithoutTheJournal(t *testing.T) {
 	}
 }
 
+func TestTimesProveNoStopOfANotifyingDaemon(t *testing.T) {
+	unit := readRecordings(t, "252")["exit-143"].unit()
+	unit.Type = "notify"
+	if unit.seemsStopped() {
+		t.Error("a daemon that may have sent STOPPING=1 before it failed seems stopped")
+	}
+}
+
 func TestStopJobAfterACrashIsNoStop(t *testing.T) {
 	for _, version := range versions {
 		recorded := readRecordings(t, version)

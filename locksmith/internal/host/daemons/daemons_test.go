@@ -180,7 +180,7 @@ func TestSituations(t *testing.T) {
 		},
 
 		"runtime link, gone after the reboot":  {before: linkAtRuntime, update: all(reboot, stop, disable), want: left},
-		"runtime link, fails after the reboot": {before: linkAtRuntime, update: all(reboot, breakApp, disable), want: dead},
+		"runtime link, fails after the reboot": {before: linkAtRuntime, update: all(reboot, stop, disable), afterHooks: breakApp, want: dead},
 		"runtime link, removed after a stop":   {before: linkAtRuntime, drain: all(failStop, disable), want: left},
 		"runtime link, cannot start":           {before: linkAtRuntime, update: breakApp, starts: 1, want: dead},
 		"runtime link replaces its own":        {update: linkAtRuntime, want: daemons.Verdict{Disabled: app}},
@@ -192,7 +192,13 @@ func TestSituations(t *testing.T) {
 		"helper rests with its owner":     {before: helpDB, afterHooks: all(stop, stopDB)},
 		"helper is tried after an update": {before: helpDB, update: all(stop, stopDB), starts: 2},
 		"helper fails":                    {before: helpDB, afterHooks: all(breakApp, stopDB), want: dead},
-		"helper ends without its owner":   {before: helpDB, afterHooks: stop, want: dead},
+		"helper crashes, and its owner ends": {
+			before: helpDB, afterHooks: all(stop, stopDB, func(n *night) { n.app.Result = systemdtest.ExitCode }), want: dead,
+		},
+		"disabled, and part of an idle service": {
+			before: all(helpDB, func(n *night) { n.app.Enable() }), afterHooks: all(stop, disable, stopDB), want: dead,
+		},
+		"helper ends without its owner": {before: helpDB, afterHooks: stop, want: dead},
 		"helper of an owner that crashes": {
 			before: helpDB, afterHooks: all(stop, func(n *night) { n.db.Fail() }), want: daemons.Verdict{Dead: []string{"app.service", "db.service"}},
 		},
@@ -604,18 +610,19 @@ func TestWhatACanaryMustRun(t *testing.T) {
 		lastNight, since step
 		counts           bool
 	}{
-		"has failed":        {since: breakApp, counts: true},
-		"keeps crashing":    {since: func(n *night) { n.app.Restart(systemdtest.Signal, recordedAt) }, counts: true},
-		"was stopped":       {since: stop},
-		"failed in a stop":  {since: failStop},
-		"has exited with 0": {since: func(n *night) { n.app.Exit(0) }, counts: true},
-		"lost its process":  {since: func(n *night) { n.app.Activity = systemdtest.Exited }, counts: true},
-		"failure was reset": {since: func(n *night) { n.app.Exit(1) }, counts: true},
-		"dependency failed": {lastNight: requireLoader, since: all(stop, failLoader), counts: true},
-		"failed, disabled":  {since: all(breakApp, disable)},
-		"had failed before": {lastNight: breakApp},
-		"was not enabled":   {lastNight: disable, since: all(breakApp, func(n *night) { n.app.Enable() })},
-		"has a timer":       {lastNight: addTimer, since: breakApp},
+		"has failed":         {since: breakApp, counts: true},
+		"keeps crashing":     {since: func(n *night) { n.app.Restart(systemdtest.Signal, recordedAt) }, counts: true},
+		"was stopped":        {since: stop},
+		"failed in a stop":   {since: failStop},
+		"has exited with 0":  {since: func(n *night) { n.app.Exit(0) }, counts: true},
+		"lost its process":   {since: func(n *night) { n.app.Activity = systemdtest.Exited }, counts: true},
+		"failure was reset":  {since: func(n *night) { n.app.Exit(1) }, counts: true},
+		"dependency stopped": {lastNight: requireDB, since: all(stop, func(n *night) { n.db.FailStop() })},
+		"dependency failed":  {lastNight: requireLoader, since: all(stop, failLoader), counts: true},
+		"failed, disabled":   {since: all(breakApp, disable)},
+		"had failed before":  {lastNight: breakApp},
+		"was not enabled":    {lastNight: disable, since: all(breakApp, func(n *night) { n.app.Enable() })},
+		"has a timer":        {lastNight: addTimer, since: breakApp},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNight(t)
@@ -681,6 +688,7 @@ func TestAdviceForADisabledDaemon(t *testing.T) {
 		"ordinary": {nil, disable, "stop it here, disable and stop it on"},
 		"socket":   {listen, all(disable, disableSocket), "stop it and app.socket here, disable and stop them on"},
 		"D-Bus":    {func(n *night) { n.app.BusName = "org.example.App" }, disable, "mask it if D-Bus starts it again"},
+		"bound":    {all(helpDB, func(n *night) { n.app.Enable() }), disable, "app.service was disabled"},
 		"helper":   {helpDB, disableSocket, "db.service was disabled"},
 	} {
 		n := newNight(t)
@@ -689,6 +697,55 @@ func TestAdviceForADisabledDaemon(t *testing.T) {
 		c.update(n)
 		if got := n.Explain(t.Context(), list, n.app.ID); !strings.Contains(got, c.want) {
 			t.Errorf("%s: the advice is %q, want %q in it", name, got, c.want)
+		}
+	}
+}
+
+// judgeAfterReboot returns the failing daemons of a night whose installation is followed by a reboot.
+func (n *night) judgeAfterReboot(install, boot step) []string {
+	list := must.Get(n.Record(n.Context(), nil, recordedAt))
+	must.Succeed(n.NoteDrain(n.Context(), list))
+	install.take(n)
+	list = must.Get(n.AddNew(n.Context(), list, installedAt))
+
+	reboot(n)
+	boot.take(n)
+	must.Get(n.Start(n.Context(), list))
+	return must.Get(n.Judge(n.Context(), list, installedAt, judgedAt)).Failing()
+}
+
+func TestStoppedDaemonCountsWhenTheBootStartsIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		boot  step
+		fails bool
+	}{
+		"it fails": {breakApp, true},
+		"it runs":  {func(n *night) { n.app.Run(installedAt) }, false},
+	} {
+		n := newNight(t)
+		n.Vouched.Add(must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))))
+		failStop(n)
+
+		if failing := n.judgeAfterReboot(nil, c.boot); slices.Contains(failing, n.app.ID) != c.fails {
+			t.Errorf("%s: the failing daemons are %q", name, failing)
+		}
+	}
+}
+
+func TestRebootDoesNotHideAFailureInTheInstallation(t *testing.T) {
+	for name, c := range map[string]struct {
+		install step
+		fails   bool
+	}{
+		"it is broken":        {breakApp, true},
+		"it has failed once":  {func(n *night) { n.app.Fail() }, false},
+		"it has kept running": {nil, false},
+	} {
+		n := newNight(t)
+		linkAtRuntime(n)
+
+		if failing := n.judgeAfterReboot(c.install, all(stop, disable)); slices.Contains(failing, n.app.ID) != c.fails {
+			t.Errorf("%s: the failing daemons are %q", name, failing)
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
-// ownerOf returns the service whose helper a unit is, or nil. A helper is bound to a service that starts on demand, and the boot
-// starts it in no other way than through that service. Cockpit's inner sockets and services are helpers.
+// ownerOf returns the service whose helper a unit is, or nil. A helper is bound to a service that starts on demand. That service
+// starts it, and the boot starts it in no other way. Cockpit's inner sockets and services are helpers.
 func (m Machine) ownerOf(ctx context.Context, c *systemd.Unit) (*systemd.Unit, error) {
 	for _, name := range slices.Concat(c.BindsTo, c.PartOf) {
 		if !strings.HasSuffix(name, ".service") {
@@ -24,12 +24,17 @@ func (m Machine) ownerOf(ctx context.Context, c *systemd.Unit) (*systemd.Unit, e
 			continue
 		}
 
+		isStartedByOwner, err := m.reaches(ctx, c, starters, func(u *systemd.Unit) bool { return u.ID == owner.ID })
+		if err != nil {
+			return nil, err
+		}
+
 		otherStarters := func(u *systemd.Unit) []string { return without(starters(u), []string{owner.ID}) }
 		startsAlone, err := m.reaches(ctx, c, otherStarters, isBootRoot)
 		if err != nil {
 			return nil, err
 		}
-		if !startsAlone {
+		if isStartedByOwner && !startsAlone {
 			return owner, nil
 		}
 	}
@@ -38,7 +43,7 @@ func (m Machine) ownerOf(ctx context.Context, c *systemd.Unit) (*systemd.Unit, e
 
 // restsWithOwner reports whether a helper has ended cleanly, and its owner has too and waits for demand.
 func (m Machine) restsWithOwner(ctx context.Context, c *systemd.Unit) (bool, error) {
-	if !c.IsInactive() {
+	if !c.IsInactive() || !c.Result.IsSuccess() { // a stop between two crashes keeps the result of the last one
 		return false, nil
 	}
 

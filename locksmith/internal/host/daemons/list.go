@@ -48,6 +48,9 @@ type Daemon struct {
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device, a runtime link or
 	// a target that somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
 	MayLeave bool `json:"may_leave,omitempty"`
+	// FailedInInstall says that a daemon with MayLeave has failed during the installation. A reboot would erase that failure and
+	// leave the daemon down, so Start tries it even if the boot does not.
+	FailedInInstall bool `json:"failed_in_install,omitempty"`
 	// WasJudged says that the checks have looked at the daemon since the last installation, and have reported it if it was disabled.
 	WasJudged bool `json:"judged,omitempty"`
 	// IsRetried says that an operator has retried the update after that. The next Record acts on it.
@@ -120,7 +123,7 @@ func (m Machine) Record(ctx context.Context, earlier List, now time.Time) (List,
 		return nil, err
 	}
 	for i := range list {
-		list[i].StartedIn, list[i].WasJudged = "", false
+		list[i].StartedIn, list[i].WasJudged, list[i].FailedInInstall = "", false, false
 
 		// Nobody can disable a daemon that was never enabled. So another update is how an operator goes on without it.
 		list[i].MayEnd, list[i].RestartedIn = true, ""
@@ -208,7 +211,6 @@ func (m Machine) correctEarlier(ctx context.Context, d *Daemon) error {
 }
 
 // AddNew returns a list with the enabled daemons that the installation has started, such as one whose unit has a new name.
-// A daemon that a retry has excused counts again if the installation has started it, because the other machines will run it too.
 func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, error) {
 	for i := range list {
 		if err := m.correctEarlier(ctx, &list[i]); err != nil {
@@ -217,8 +219,8 @@ func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, er
 	}
 
 	err := m.eachDaemon(ctx, now, func(d Daemon, c *systemd.Unit) {
-		if i := list.index(d.Name); i >= 0 && !list[i].ExcusedAt.IsZero() && c.StartedAt.After(list[i].ExcusedAt) {
-			list[i].MayLeave, list[i].ExcusedAt = false, time.Time{}
+		if i := list.index(d.Name); i >= 0 {
+			list[i].noteInstallation(c)
 		}
 		list = slices.DeleteFunc(list, func(old Daemon) bool { return old.Name == d.Name && old.WasStopped })
 		if d.StartsAtBoot && !d.IsElected && !list.Has(d.Name) {
@@ -227,6 +229,17 @@ func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, er
 		}
 	})
 	return list, err
+}
+
+// noteInstallation notes what the installation has done to a daemon that may leave. One that a retry has excused counts again if
+// the installation has started it, because the other machines will run it too.
+func (d *Daemon) noteInstallation(c *systemd.Unit) {
+	switch state := c.State(); {
+	case d.ExcusedAt.IsZero():
+		d.FailedInInstall = d.MayLeave && (state == systemd.Failed || state == systemd.Crashed)
+	case c.StartedAt.After(d.ExcusedAt):
+		d.MayLeave, d.ExcusedAt = false, time.Time{}
+	}
 }
 
 // eachDaemon visits the daemons that run, start, have failed or wait for a connection. One that was stopped is none of

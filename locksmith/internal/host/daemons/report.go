@@ -23,7 +23,7 @@ func (m Machine) Explain(ctx context.Context, list List, name string) string {
 		return fmt.Sprintf("%s had failed before the update, or had exited, but a canary must run it (journalctl -u %[1]s); %s", name, advice)
 	case d.IsStranded:
 		advice = "it stops with an elected service: give it PartOf=, or use Wants= and start it"
-	case !d.StartsAtBoot && !d.IsElected:
+	case !d.IsElected && (!d.StartsAtBoot || (d.MayLeave && d.BootID != m.BootID)):
 		advice = "if it may stay down, retry after systemctl reset-failed " + name
 	}
 	return fmt.Sprintf("%s has failed since the update, or was stopped (journalctl -u %[1]s); %s", name, advice)

@@ -188,7 +188,7 @@ func (m Machine) hasFailedInStop(ctx context.Context, c *systemd.Unit) bool {
 	return c.HasFailed() && m.Systemd.WasStopped(ctx, c)
 }
 
-// lacksRequirement reports whether something that a service requires has failed or is missing.
+// lacksRequirement reports whether something that a service requires has failed or is missing. A stop is no failure.
 func (m Machine) lacksRequirement(ctx context.Context, service *systemd.Unit) (bool, error) {
 	requirements := func(c *systemd.Unit) []string {
 		if c.IsActive() { // it needs no start
@@ -198,7 +198,7 @@ func (m Machine) lacksRequirement(ctx context.Context, service *systemd.Unit) (b
 	}
 
 	return m.reaches(ctx, service, requirements, func(c *systemd.Unit) bool {
-		return c.HasFailed() || (c.IsDown() && !c.Load.IsLoaded())
+		return (c.HasFailed() && !m.hasFailedInStop(ctx, c)) || (c.IsDown() && !c.Load.IsLoaded())
 	})
 }
 
