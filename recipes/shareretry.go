@@ -40,7 +40,7 @@ func (c *shareCall) workUntilStopped(ctx context.Context, shard int, hold *Hold,
 		backoff = min(max(2*backoff, minShardBackoff), maxShardBackoff)
 
 		// When a database goes down, all shards fail together. They should not all come back together.
-		pause := backoff - rand.N(backoff/4) //nolint:gosec // jitter needs no secure source
+		pause := backoff - rand.N(backoff/4)
 
 		slog.Error("recipes: the work on a shard has failed, and will be retried",
 			"name", c.name, "shard", shard, "error", err, "pause", human.Duration(pause.Round(time.Millisecond)))

@@ -113,7 +113,7 @@ func addShares(ctx context.Context, client *clientv3.Client, locks []recipes.Lis
 }
 
 func shownShare(state recipes.ShareState) *coordv1.Share {
-	share := &coordv1.Share{Shards: int32(state.Shards), Unowned: shownShards(state.Unowned)} //nolint:gosec // at most 1,024
+	share := &coordv1.Share{Shards: int32(state.Shards), Unowned: shownShards(state.Unowned)}
 	for _, w := range state.Workers[:min(len(state.Workers), maxShownContenders)] {
 		share.Workers = append(share.Workers, &coordv1.ShareWorker{
 			Identity: w.Holder.Identity, Host: w.Holder.Host, Shards: shownShards(w.Shards), Stopping: w.Stopping,
@@ -124,7 +124,7 @@ func shownShare(state recipes.ShareState) *coordv1.Share {
 
 func shownShards(shards []int) (shown []int32) {
 	for _, shard := range shards {
-		shown = append(shown, int32(shard)) //nolint:gosec // below 1,024
+		shown = append(shown, int32(shard))
 	}
 	return shown
 }
