@@ -95,7 +95,7 @@ func explainKept(c *restart.Config, err error) error {
 	if !errors.Is(err, restart.ErrKept) {
 		return err
 	}
-	hint := "Repair the unit, and repeat the restart here. To let the other machines go on instead, run: " +
+	hint := "Repair the unit, and repeat the restart here. To let the other machines continue instead, run: " +
 		shell.Unlock(c.Group.Name(), c.Name())
 	if c.Former != nil {
 		var flags []string

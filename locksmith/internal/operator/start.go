@@ -61,7 +61,7 @@ func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
 	}
 	switch len(senders) {
 	case 0:
-		warnings = append(warnings, "nobody gets a message: no agent has a webhook")
+		warnings = append(warnings, "no agent has a webhook, so nobody is notified of failures")
 	case 1:
 		warnings = append(warnings, "only "+senders[0]+" sends this group's messages: give a second agent the webhook")
 	}

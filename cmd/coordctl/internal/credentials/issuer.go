@@ -302,7 +302,7 @@ func (i *issuer) result() output.Result {
 		Endpoints []string `json:"endpoints"`
 	}{i.folder.user, i.folder.dir, i.folder.endpoints}
 	return output.Result{JSON: shown, Text: func(t *output.Text) {
-		t.Linef("Wrote the credentials of %s to the folder %s, for %s", shown.User, shown.Dir, strings.Join(shown.Endpoints, ","))
+		t.Linef("Wrote the credentials of %s to the directory %s, for %s", shown.User, shown.Dir, strings.Join(shown.Endpoints, ","))
 		t.Quoted("User", shown.User)
 		t.Quoted("Dir", shown.Dir)
 		t.Names("Endpoints", shown.Endpoints)
