@@ -33,7 +33,7 @@ type guide struct {
 	secret string // the command that makes it
 	store  string // settings of all members
 	copy   string // the command that fetches these two from the first machine
-	agent  string // settings of all agents
+	agent  string // settings of all agents, for rollouts
 	enable string // the commands that start the services
 }
 
@@ -58,7 +58,7 @@ func readGuide(t *testing.T) guide {
 	return guide{
 		storeFile: file(clusterPage), agentFile: file(guidePage),
 		secret: command(clusterPage, "coordctl secret new"), copy: command(clusterPage, "ssh "),
-		store: doccode.Find(t, clusterPage, "COORDD_JOIN"), agent: doccode.Find(t, guidePage, "store:"),
+		store: doccode.Find(t, clusterPage, "COORDD_JOIN"), agent: doccode.Find(t, guidePage, "rollouts:"),
 		enable: command(clusterPage, "systemctl enable") + " && " + command(guidePage, "systemctl enable"),
 	}
 }
@@ -228,17 +228,18 @@ func TestGuide(t *testing.T) {
 	for _, m := range r.Machines {
 		r.awaitAgent(m, "idle", "")
 	}
-	r.tryGuide(keys)
+	r.tryGuide(g, keys)
 
 	changes := r.changes()
 	for _, wrong := range r.violations(machines.Rules{MaxDown: 1}, changes) {
 		t.Error(wrong)
 	}
 	for _, m := range r.Machines {
-		if boots := m.Boots(); len(boots) != 2 {
-			t.Errorf("the machine %s has the boots %v, want two", m.Name, boots)
+		if boots := m.Boots(); len(boots) != 3 {
+			t.Errorf("the machine %s has the boots %v, want three", m.Name, boots)
 		}
-		if got, want := execute(t, m, "cat", hookLog), fmt.Sprintf("before %s false\nafter %[1]s true", m.Name); got != want {
+		reboot := fmt.Sprintf("before %s false\nafter %[1]s true", m.Name)
+		if got, want := execute(t, m, "cat", hookLog), reboot+"\n"+reboot; got != want {
 			t.Errorf("the hooks of %s wrote %q, want %q", m.Name, got, want)
 		}
 		if log, err := m.Journal(t.Context(), ""); err != nil || strings.Contains(log, " is not read") || strings.Contains(log, "not protected") {
@@ -252,17 +253,37 @@ func TestGuide(t *testing.T) {
 	r.checkNeedrestart()
 	r.checkCredentials()
 	r.checkCrashCounts()
+	r.followGuide(a, "locksmithctl policy --window")
+	r.cleanUpGuide()
 }
 
-// configure writes the secret and the store's settings on the first machine, and copies them to the others. It writes the
-// agent's settings on each.
+// cleanUpGuide checks that the last section of the guide leaves a healthy cluster, without machines and settings.
+func (r *rollout) cleanUpGuide() {
+	r.Helper()
+	a := r.Machines[0]
+	execute(r.T, r.Machines[2], "systemctl", "kill", "--signal=CONT", "locksmithd")
+	for _, m := range r.Machines {
+		execute(r.T, m, "sh", "-ec", doccode.Find(r.T, guidePage, "systemctl disable"))
+		execute(r.T, m, "test", "!", "-e", agentSettings)
+	}
+	execute(r.T, a, "sh", "-ec", doccode.Find(r.T, guidePage, "locksmithctl policy --count-missing=false"))
+
+	policy, fresh := execute(r.T, a, "locksmithctl", "policy"), execute(r.T, a, "locksmithctl", "policy", "--group", "unused")
+	if policy != strings.ReplaceAll(fresh, "unused", "default") {
+		r.Errorf("the policy is\n%s\nand that of an unused group\n%s", policy, fresh)
+	}
+	if status := execute(r.T, a, "sh", "-c", "coordctl status machines || true"); !strings.HasPrefix(status, "OK") {
+		r.Errorf("the status is:\n%s", status)
+	}
+}
+
+// configure writes the secret and the store's settings on the first machine, and copies them to the others. The agents get only
+// the settings of the test, and the port for metrics.
 func (r *rollout) configure(g guide) {
 	r.Helper()
 	a := r.Machines[0]
 	testenv.Must(r.T, run(r.T, a, g.secret))
 	write(r.T, a, g.storeFile, address(g.store))
-	write(r.T, a, g.agentFile, address(g.agent)+doccode.Find(r.T, guidePage, "windows:"))
-	testenv.Must(r.T, run(r.T, a, "locksmithd config"))
 
 	remote, _, _ := strings.Cut(strings.TrimPrefix(g.copy, "ssh "+guideIP(0)), "|")
 	archive, err := a.Exec(r.Context(), strings.Fields(remote)...)
@@ -272,9 +293,12 @@ func (r *rollout) configure(g guide) {
 		testenv.Must(r.T, run(r.T, m, g.copy))
 	}
 
+	metrics := regexp.MustCompile("`(metrics: .*?)`").FindSubmatch(harness.ReadFile(r.T, doccode.Path(r.T, guidePage)))
+	if metrics == nil {
+		r.Fatal("the guide has no setting for metrics")
+	}
 	for _, m := range r.Machines {
-		write(r.T, m, g.agentFile, address(g.agent))
-		m.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings)
+		m.WriteFile("/etc/locksmith/locksmithd.yaml.d/60-try.yaml", trySettings+string(metrics[1]))
 		testenv.Must(r.T, run(r.T, m, "locksmithd config"))
 	}
 }
@@ -330,7 +354,9 @@ func (r *rollout) checkNeedrestart() {
 func (r *rollout) checkCrashCounts() {
 	r.Helper()
 	a, c := r.Machines[0], r.Machines[2]
-	execute(r.T, a, "locksmithctl", "lock", "--dry-run")
+	harness.AwaitEvery(r.T, time.Second, "the slot is not free", func() bool { // the agent of a has waited for the cluster to form
+		return run(r.T, a, "locksmithctl lock --dry-run") == nil
+	})
 	execute(r.T, c, "systemctl", "kill", "--signal=STOP", "locksmithd") // its member stays, so the test needs no election
 	r.endLease(c)
 	if out, err := a.Exec(r.Context(), "locksmithctl", "lock", "--dry-run"); err == nil {
@@ -354,14 +380,28 @@ func (r *rollout) enable(command string) {
 }
 
 // tryGuide runs the guide's commands of locksmithctl, and watches the rollout with a file that has the secret.
-func (r *rollout) tryGuide(keys string) {
+func (r *rollout) tryGuide(g guide, keys string) {
 	r.Helper()
 	r.settled()
+	harness.AwaitEvery(r.T, time.Second, "a member has no claim", func() bool {
+		return !strings.Contains(execute(r.T, r.Machines[0], "sh", "-c", "locksmithctl members 2>&1"), "Warning")
+	})
+	r.followGuide(r.Machines[2], "locksmithctl members")
+	r.everywhere(func(_ int, m *machines.Machine) error { return run(r.T, m, doccode.Find(r.T, guidePage, "touch ")) })
+	r.awaitReboots(r.Machines...)
+	r.settled()
 	r.followGuide(r.Machines[2], "locksmithctl plan")
-	r.followGuide(r.Machines[2], "locksmithctl policy")
+
+	for _, m := range r.Machines {
+		write(r.T, m, g.agentFile, g.agent)
+		execute(r.T, m, "locksmithd", "reload") // a reader gives the agent time to notice the file
+	}
 	seen := r.watch("--secret-file", keys, "watch")
 	r.followGuide(r.Machines[2], "locksmithctl rollout start")
-	r.awaitReboots(r.Machines...)
+	for _, m := range r.Machines {
+		m.WaitBoots(harness.WithTimeout(r.T, rolloutTime), 3)
+	}
+	r.awaitReboots()
 	r.followGuide(r.Machines[0], "locksmithctl rollout wait")
 	shown := seen()
 	for _, m := range r.Machines {
@@ -373,6 +413,7 @@ func (r *rollout) tryGuide(keys string) {
 		r.Errorf("the watch showed no slot:\n%s", shown)
 	}
 	r.settled()
+	r.followGuide(r.Machines[2], "locksmithctl policy --count-missing\n")
 }
 
 const allSettled = "Group default: 0 of 1 slots taken, 0 waiting, 0 blocked, 3 idle"

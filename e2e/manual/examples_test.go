@@ -61,9 +61,7 @@ var elsewhere = map[string]string{
 
 	"agent yaml":                            "e2e/machines TestExamplesInTheSandbox",
 	"drain-nodes yaml":                      "e2e/machines TestKubernetes",
-	"first-reboots Reboot them":             "e2e/machines TestGuide",
-	"first-reboots Set up the machines":     "e2e/machines TestGuide",
-	"first-reboots yaml":                    "e2e/machines TestGuide",
+	"first-reboots":                         "e2e/machines TestGuide",
 	"notifications yaml":                    "locksmith/internal/config TestDocsExamples",
 	"quorum yaml":                           "locksmith/internal/config TestDocsExamples",
 	"reboot-rules yaml":                     "locksmith/internal/config TestDocsExamples",

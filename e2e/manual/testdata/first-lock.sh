@@ -1,3 +1,5 @@
+mkdir /etc/coordd
+coordctl secret new /etc/coordd/secret # from another tutorial
 unset -f coordd # the page starts it in the background
 example first-lock 'coordd 2>'
 await 'coordctl endpoint health'

@@ -8,6 +8,8 @@ as_nobody initdb -D data -U reader -A trust --no-sync >initdb.log
 as_nobody postgres -D data -k $PGHOST -c listen_addresses= -c fsync=off >postgres.log 2>&1 &
 await pg_isready
 
+mkdir /etc/coordd
+coordctl secret new /etc/coordd/secret # from another tutorial
 unset -f coordd # the page starts it in the background
 example first-shards 'coordd 2>coordd.log'
 example first-shards 'createdb shop'
