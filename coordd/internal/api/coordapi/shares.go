@@ -22,6 +22,8 @@ const (
 	workersLock = "workers"
 	// shardMoveTime is longer than a shard is free when it moves to another worker, even in a quick deploy.
 	shardMoveTime = 3 * time.Second
+	// unownedPoll is how often a sample checks whether a free shard has got an owner. A worker keeps a shard for longer.
+	unownedPoll = 300 * time.Millisecond
 	// maxReadShards limits the shards of all names in one sample or view. A single small key can claim 1,024 of them, so the
 	// limit on the bytes that are read does not bound the memory.
 	maxReadShards = 1 << 18
@@ -52,37 +54,54 @@ func readShares(ctx context.Context, client *clientv3.Client, names []string) (m
 	return states, nil
 }
 
-// countUnownedShards counts the shards of these names that have no owner, and still have none after shardMoveTime. During a long
-// deploy, some shard is moving at almost every moment.
+// countUnownedShards counts the shards of these names that stay without an owner for shardMoveTime. During a long deploy, some
+// shard is moving at almost every moment, and the same one may move again and again.
 func (s *service) countUnownedShards(ctx context.Context, names []string) (n int, err error) {
-	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxLockScanBytes, errScanTooLarge)})
-	defer client.Close()
-
-	before, err := readShares(ctx, client, names)
-	if err != nil {
-		return 0, err
-	}
-	maps.DeleteFunc(before, func(_ string, state recipes.ShareState) bool { return len(state.Unowned) == 0 })
-	if len(before) == 0 {
-		return 0, nil
-	}
-
-	if !retry.Sleep(ctx, shardMoveTime) {
-		return 0, ctx.Err()
-	}
-	after, err := readShares(ctx, client, slices.Collect(maps.Keys(before)))
+	unowned, err := s.readUnowned(ctx, names)
 	if err != nil {
 		return 0, err
 	}
 
-	for name, state := range after {
-		for _, shard := range state.Unowned {
-			if _, found := slices.BinarySearch(before[name].Unowned, shard); found {
-				n++
-			}
+	for waited := time.Duration(0); waited < shardMoveTime && len(unowned) > 0; waited += unownedPoll {
+		if !retry.Sleep(ctx, unownedPoll) {
+			return 0, ctx.Err()
 		}
+		now, err := s.readUnowned(ctx, slices.Collect(maps.Keys(unowned)))
+		if err != nil {
+			return 0, err
+		}
+
+		for name, before := range unowned {
+			unowned[name] = slices.DeleteFunc(before, func(shard int) bool {
+				_, isStillUnowned := slices.BinarySearch(now[name], shard)
+				return !isStillUnowned
+			})
+		}
+		maps.DeleteFunc(unowned, func(_ string, shards []int) bool { return len(shards) == 0 })
+	}
+
+	for _, shards := range unowned {
+		n += len(shards)
 	}
 	return n, nil
+}
+
+// readUnowned returns the shards without an owner, for those names that have any.
+func (s *service) readUnowned(ctx context.Context, names []string) (map[string][]int, error) {
+	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxLockScanBytes, errScanTooLarge)})
+	defer client.Close()
+	states, err := readShares(ctx, client, names)
+	if err != nil {
+		return nil, err
+	}
+
+	unowned := map[string][]int{}
+	for name, state := range states {
+		if len(state.Unowned) > 0 {
+			unowned[name] = state.Unowned
+		}
+	}
+	return unowned, nil
 }
 
 // addShares adds the summary of each shared name to the listing of its workers. If there are too many, the remaining names get

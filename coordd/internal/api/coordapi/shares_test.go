@@ -57,17 +57,17 @@ func TestMetricsCountShardsThatStayUnowned(t *testing.T) {
 	})
 }
 
-// A worker restarts every 0.7 s, so some shards are free most of the time.
+// A worker restarts every 0.5 s, so some shards are free most of the time, and each worker's shards every 3 s.
 func TestMetricsCountNoShardsDuringADeploy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newBubbleHarness(t, nil)
 		var stops []func()
-		for range 8 {
+		for range 6 {
 			stops = append(stops, r.startWorker("mail", 16))
 		}
 
 		for i, end := 0, time.Now().Add(5*lockSampleInterval); time.Now().Before(end); i = (i + 1) % len(stops) {
-			time.Sleep(700 * time.Millisecond)
+			time.Sleep(500 * time.Millisecond)
 			stops[i]()
 			stops[i] = r.startWorker("mail", 16)
 			if got := r.lockMetrics(t).unownedShards; got != 0 {
