@@ -198,6 +198,9 @@ func TestSituations(t *testing.T) {
 		"disabled, and part of an idle service": {
 			before: all(helpDB, func(n *night) { n.app.Enable() }), afterHooks: all(stop, disable, stopDB), want: dead,
 		},
+		"bound to an enabled service with a socket": {
+			before: all(helpDB, func(n *night) { n.db.Enable() }), afterHooks: all(stop, stopDB), want: dead,
+		},
 		"helper ends without its owner": {before: helpDB, afterHooks: stop, want: dead},
 		"helper of an owner that crashes": {
 			before: helpDB, afterHooks: all(stop, func(n *night) { n.db.Fail() }), want: daemons.Verdict{Dead: []string{"app.service", "db.service"}},
@@ -535,6 +538,7 @@ func checkStoppedDaemon(t *testing.T, stop step) {
 	}
 
 	// It counts if the installation starts it.
+	n.app.StartedAt = installedAt
 	breakApp(n)
 	list = must.Get(n.AddNew(t.Context(), list, installedAt))
 	if got := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)); !slices.Equal(got.Dead, []string{n.app.ID}) {
@@ -732,20 +736,43 @@ func TestStoppedDaemonCountsWhenTheBootStartsIt(t *testing.T) {
 	}
 }
 
+func TestStoppedDaemonCountsWhenAConnectionStartsIt(t *testing.T) {
+	n := newNight(t)
+	listen(n)
+	n.Vouched.Add(must.Get(n.Record(t.Context(), nil, recordedAt.Add(-24*time.Hour))))
+	failStop(n)
+	list := must.Get(n.Record(t.Context(), nil, recordedAt))
+	list = must.Get(n.AddNew(t.Context(), list, installedAt))
+
+	n.app.StartedAt = judgedAt
+	breakApp(n)
+	if failing := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)).Failing(); !slices.Contains(failing, n.app.ID) {
+		t.Errorf("the failing daemons are %q", failing)
+	}
+}
+
 func TestRebootDoesNotHideAFailureInTheInstallation(t *testing.T) {
+	failOnce := func(n *night) { n.app.Fail() }
+	onBus := all(disable, func(n *night) { n.app.BusName = "org.example.App" })
 	for name, c := range map[string]struct {
-		install step
-		fails   bool
+		before, install step
+		starts          int
+		fails           bool
 	}{
-		"it is broken":        {breakApp, true},
-		"it has failed once":  {func(n *night) { n.app.Fail() }, false},
-		"it has kept running": {nil, false},
+		"runtime link, broken":       {linkAtRuntime, breakApp, 1, true},
+		"runtime link, failed once":  {linkAtRuntime, failOnce, 1, false},
+		"runtime link, kept running": {linkAtRuntime, nil, 0, false},
+		"on D-Bus, broken":           {onBus, breakApp, 1, true},
+		"on D-Bus, failed once":      {onBus, failOnce, 1, false},
+		"not enabled, failed":        {disable, failOnce, 0, true},
+		"not enabled, kept running":  {disable, nil, 0, false},
 	} {
 		n := newNight(t)
-		linkAtRuntime(n)
+		c.before(n)
 
-		if failing := n.judgeAfterReboot(c.install, all(stop, disable)); slices.Contains(failing, n.app.ID) != c.fails {
-			t.Errorf("%s: the failing daemons are %q", name, failing)
+		failing := n.judgeAfterReboot(c.install, all(stop, disable))
+		if slices.Contains(failing, n.app.ID) != c.fails || len(n.systemd.Started) != c.starts {
+			t.Errorf("%s: the failing daemons are %q after the starts %q", name, failing, n.systemd.Started)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
-// ownerOf returns the service whose helper a unit is, or nil. A helper is bound to a service that starts on demand. That service
+// ownerOf returns the service whose helper a unit is, or nil. A helper is bound to a service that starts only on demand. That service
 // starts it, and the boot starts it in no other way. Cockpit's inner sockets and services are helpers.
 func (m Machine) ownerOf(ctx context.Context, c *systemd.Unit) (*systemd.Unit, error) {
 	for _, name := range slices.Concat(c.BindsTo, c.PartOf) {
@@ -20,7 +20,12 @@ func (m Machine) ownerOf(ctx context.Context, c *systemd.Unit) (*systemd.Unit, e
 		if err != nil {
 			return nil, err
 		}
-		if !hasSocket(owner) && owner.BusName == "" {
+
+		isOnDemand, err := m.startsOnlyOnDemand(ctx, owner)
+		if err != nil {
+			return nil, err
+		}
+		if !isOnDemand {
 			continue
 		}
 
@@ -39,6 +44,17 @@ func (m Machine) ownerOf(ctx context.Context, c *systemd.Unit) (*systemd.Unit, e
 		}
 	}
 	return nil, nil
+}
+
+// startsOnlyOnDemand reports whether a socket or D-Bus starts a service, and the boot does not.
+func (m Machine) startsOnlyOnDemand(ctx context.Context, service *systemd.Unit) (bool, error) {
+	if !hasSocket(service) && service.BusName == "" {
+		return false, nil
+	}
+
+	otherStarters := func(u *systemd.Unit) []string { return without(starters(u), service.Triggers) }
+	startsAtBoot, err := m.reaches(ctx, service, otherStarters, isBootRoot)
+	return !startsAtBoot, err
 }
 
 // restsWithOwner reports whether a helper has ended cleanly, and its owner has too and waits for demand.

@@ -44,15 +44,16 @@ func (m Machine) Judge(ctx context.Context, list List, since, now time.Time) (Ve
 
 // judge adds one daemon to a verdict, unless it works.
 func (m Machine) judge(ctx context.Context, v *Verdict, d *Daemon, since, now time.Time) error {
+	c, err := m.read(ctx, d.Name)
+	if err != nil {
+		return err
+	}
+
+	m.noteEndOfStop(d, c)
 	if d.IsBroken {
 		return nil
 	}
 	if err := m.correctEarlier(ctx, d); err != nil {
-		return err
-	}
-
-	c, err := m.read(ctx, d.Name)
-	if err != nil {
 		return err
 	}
 
@@ -205,6 +206,6 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *systemd.Unit) (bool,
 
 	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if it
 	// falls into the installation, or if the daemon has been started since.
-	hasOtherCause := d.IsDrained || d.MayEnd || d.BootID != m.BootID
+	hasOtherCause := (d.IsDrained || d.MayEnd || d.BootID != m.BootID) && !d.FailedInInstall
 	return hasOtherCause && c.IsInactive() && d.RestartedIn != m.BootID, nil
 }

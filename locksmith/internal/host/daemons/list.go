@@ -48,8 +48,8 @@ type Daemon struct {
 	// MayLeave excuses a daemon that nothing starts at a boot anymore. It was not enabled, and only a device, a runtime link or
 	// a target that somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
 	MayLeave bool `json:"may_leave,omitempty"`
-	// FailedInInstall says that a daemon with MayLeave has failed during the installation. A reboot would erase that failure and
-	// leave the daemon down, so Start tries it even if the boot does not.
+	// FailedInInstall says that the daemon has failed during the installation. A reboot erases that from systemd, and may leave the
+	// daemon down. It counts until it has run again, and Start tries it unless a cluster manager may own it.
 	FailedInInstall bool `json:"failed_in_install,omitempty"`
 	// WasJudged says that the checks have looked at the daemon since the last installation, and have reported it if it was disabled.
 	WasJudged bool `json:"judged,omitempty"`
@@ -222,7 +222,6 @@ func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, er
 		if i := list.index(d.Name); i >= 0 {
 			list[i].noteInstallation(c)
 		}
-		list = slices.DeleteFunc(list, func(old Daemon) bool { return old.Name == d.Name && old.WasStopped })
 		if d.StartsAtBoot && !d.IsElected && !list.Has(d.Name) {
 			d.IsNew = true
 			list = append(list, d)
@@ -231,12 +230,12 @@ func (m Machine) AddNew(ctx context.Context, list List, now time.Time) (List, er
 	return list, err
 }
 
-// noteInstallation notes what the installation has done to a daemon that may leave. One that a retry has excused counts again if
+// noteInstallation notes what the installation has done to a daemon. One that a retry has excused counts again if
 // the installation has started it, because the other machines will run it too.
 func (d *Daemon) noteInstallation(c *systemd.Unit) {
 	switch state := c.State(); {
 	case d.ExcusedAt.IsZero():
-		d.FailedInInstall = d.MayLeave && (state == systemd.Failed || state == systemd.Crashed)
+		d.FailedInInstall = state == systemd.Failed || state == systemd.Crashed
 	case c.StartedAt.After(d.ExcusedAt):
 		d.MayLeave, d.ExcusedAt = false, time.Time{}
 	}

@@ -83,6 +83,14 @@ func (m Machine) addMissing(ctx context.Context, list List, now time.Time) (List
 	return list, nil
 }
 
+// noteEndOfStop lets a stopped daemon count again once anything has started it, be that the installation, a connection or the boot.
+// Like a daemon that is new with the update, it may then end, but it must not fail.
+func (m Machine) noteEndOfStop(d *Daemon, c *systemd.Unit) {
+	if d.WasStopped && (d.BootID != m.BootID || c.StartedAt.After(d.RecordedAt)) {
+		d.WasStopped, d.IsBroken, d.IsNew = false, false, true
+	}
+}
+
 // hasDied reports whether a daemon is down although nobody has stopped it.
 func (m Machine) hasDied(ctx context.Context, c *systemd.Unit) (bool, error) {
 	if c.HasExited() || ((c.HasFailed() || c.HasEndedByItself()) && !m.Systemd.WasStopped(ctx, c)) {

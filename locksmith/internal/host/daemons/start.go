@@ -21,11 +21,7 @@ func (m Machine) Start(ctx context.Context, list List) (started []string, failed
 			return started, errors.Join(failed, err)
 		}
 
-		// A stop lasts only until the reboot. The boot then starts the new version, and it must not fail.
-		if d.WasStopped && d.BootID != m.BootID {
-			d.WasStopped, d.IsBroken, d.IsNew = false, false, true
-		}
-
+		m.noteEndOfStop(d, c)
 		if c.IsActive() && c.ActiveSince.After(d.RecordedAt) {
 			d.RestartedIn = m.BootID
 		} else if c.IsActive() && !c.HasJob {
@@ -96,7 +92,8 @@ func (m Machine) choose(ctx context.Context, d *Daemon, c *systemd.Unit, list Li
 
 	// A cluster manager may have moved any other daemon to another machine, or its work may be done.
 	startsAtBoot, err := m.startsAtBoot(ctx, c)
-	if err != nil || (!startsAtBoot && !d.FailedInInstall) {
+	needsTry := d.FailedInInstall && (d.StartsAtBoot || isIdle)
+	if err != nil || (!startsAtBoot && !needsTry) {
 		return leaveAlone, err
 	}
 
