@@ -81,6 +81,30 @@ func TestMetricsCountNoShardsDuringADeploy(t *testing.T) {
 	})
 }
 
+// Shard 0 has no owner when the count begins and when it ends, but it has one in between.
+func TestShardThatMovesTwiceIsNotUnowned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newBubbleHarness(t, nil)
+		const prefix, value = "/coordd/locks/mail%2F", `{"host": "web1", "shards": 2}`
+		holder := fmt.Sprintf("%s0/q/w/%032x", prefix, 2)
+		r.Put(t, fmt.Sprintf("%sworkers/q/r/%032x", prefix, 1), value)
+
+		var counting sync.WaitGroup
+		defer counting.Wait()
+		counting.Go(func() {
+			if n, err := (&service{Server: r.server}).countUnownedShards(t.Context(), []string{"mail"}); n != 1 || err != nil {
+				t.Errorf("the count is %d, %v; want only shard 1", n, err)
+			}
+		})
+
+		time.Sleep(time.Second)
+		r.Put(t, holder, value)
+		time.Sleep(time.Second)
+		_, err := r.Client.Delete(t.Context(), holder)
+		testenv.Must(t, err)
+	})
+}
+
 func TestClaimedShardsExhaustNoMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newBubbleHarness(t, nil)
