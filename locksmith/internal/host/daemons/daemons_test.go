@@ -743,9 +743,12 @@ func TestStoppedDaemonCountsWhenAConnectionStartsIt(t *testing.T) {
 	failStop(n)
 	list := must.Get(n.Record(t.Context(), nil, recordedAt))
 	list = must.Get(n.AddNew(t.Context(), list, installedAt))
+	must.Get(n.Start(t.Context(), list))
 
+	// It fails only on a connection, so another start would succeed.
 	n.app.StartedAt = judgedAt
-	breakApp(n)
+	n.app.Fail()
+	must.Get(n.Start(t.Context(), list))
 	if failing := must.Get(n.Judge(t.Context(), list, installedAt, judgedAt)).Failing(); !slices.Contains(failing, n.app.ID) {
 		t.Errorf("the failing daemons are %q", failing)
 	}
@@ -764,7 +767,7 @@ func TestRebootDoesNotHideAFailureInTheInstallation(t *testing.T) {
 		"runtime link, kept running": {linkAtRuntime, nil, 0, false},
 		"on D-Bus, broken":           {onBus, breakApp, 1, true},
 		"on D-Bus, failed once":      {onBus, failOnce, 1, false},
-		"not enabled, failed":        {disable, failOnce, 0, true},
+		"not enabled, failed":        {disable, failOnce, 0, false},
 		"not enabled, kept running":  {disable, nil, 0, false},
 	} {
 		n := newNight(t)

@@ -206,6 +206,6 @@ func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *systemd.Unit) (bool,
 
 	// A daemon that was never enabled may be a job, or belong to a cluster manager. So its clean end counts only if it
 	// falls into the installation, or if the daemon has been started since.
-	hasOtherCause := (d.IsDrained || d.MayEnd || d.BootID != m.BootID) && !d.FailedInInstall
+	hasOtherCause := d.IsDrained || d.MayEnd || d.BootID != m.BootID
 	return hasOtherCause && c.IsInactive() && d.RestartedIn != m.BootID, nil
 }

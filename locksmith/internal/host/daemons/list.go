@@ -49,7 +49,7 @@ type Daemon struct {
 	// a target that somebody had started pulled it in. Or an operator has retried the update while it was disabled and down.
 	MayLeave bool `json:"may_leave,omitempty"`
 	// FailedInInstall says that the daemon has failed during the installation. A reboot erases that from systemd, and may leave the
-	// daemon down. It counts until it has run again, and Start tries it unless a cluster manager may own it.
+	// daemon down. So Start tries it even if the boot does not, unless a cluster manager may own it.
 	FailedInInstall bool `json:"failed_in_install,omitempty"`
 	// WasJudged says that the checks have looked at the daemon since the last installation, and have reported it if it was disabled.
 	WasJudged bool `json:"judged,omitempty"`

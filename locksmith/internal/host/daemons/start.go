@@ -22,6 +22,10 @@ func (m Machine) Start(ctx context.Context, list List) (started []string, failed
 		}
 
 		m.noteEndOfStop(d, c)
+		if d.WasStopped { // if something else starts it later and it crashes, a start from here would hide that
+			d.StartedIn = phase
+		}
+
 		if c.IsActive() && c.ActiveSince.After(d.RecordedAt) {
 			d.RestartedIn = m.BootID
 		} else if c.IsActive() && !c.HasJob {
