@@ -231,7 +231,7 @@ func (s lostSite) grant(m *machines.Machine) fence.Token {
 // checkFences resets the marks that the guide's step names. Then each check must admit the new holder, and refuse the lost one.
 func (s lostSite) checkFences(lost, successor fence.Token) {
 	page := harness.ReadFile(s.T, doccode.Path(s.T, "lost-site"))
-	step := string(regexp.MustCompile(`\[Reset the marks\].*`).Find(page))
+	step := string(regexp.MustCompile(`\[Move the marks to the new cluster\].*`).Find(page))
 
 	var column string
 	resource := lost.Fields().Resource
