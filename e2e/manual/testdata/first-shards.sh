@@ -9,7 +9,7 @@ as_nobody postgres -D data -k $PGHOST -c listen_addresses= -c fsync=off >postgre
 await pg_isready
 
 mkdir /etc/coordd
-coordctl secret new /etc/coordd/secret # from another tutorial
+command coordctl secret new /etc/coordd/secret # from another tutorial
 unset -f coordd # the page starts it in the background
 example first-shards 'coordd 2>coordd.log'
 example first-shards 'createdb shop'
