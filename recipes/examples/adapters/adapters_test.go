@@ -40,7 +40,7 @@ func TestMetrics(t *testing.T) {
 		defer cancel()
 		_, _ = mutex.Lock(ctx)
 		const want = `
-# HELP recipes_events_total Acquisitions that reached a state: waiting, holding, released, lost, busy, timeout, unavailable or failed.
+# HELP recipes_events_total Acquisitions that reached a state: waiting, holding, released, lost, busy, timeout, unavailable, failed or retrying.
 # TYPE recipes_events_total counter
 recipes_events_total{kind="lock",name="report?",state="busy"} 2
 recipes_events_total{kind="lock",name="report?",state="holding"} 1
@@ -65,7 +65,7 @@ func TestMetricsOfALocker(t *testing.T) {
 	}
 
 	const want = `
-# HELP recipes_events_total Acquisitions that reached a state: waiting, holding, released, lost, busy, timeout, unavailable or failed.
+# HELP recipes_events_total Acquisitions that reached a state: waiting, holding, released, lost, busy, timeout, unavailable, failed or retrying.
 # TYPE recipes_events_total counter
 recipes_events_total{kind="election",name="scheduler",state="holding"} 1
 recipes_events_total{kind="election",name="scheduler",state="released"} 1
