@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager/worker"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager/worker"
 )
 
 // PrepareUpgrade records or downloads this machine's updates, as its agent has requested. It installs nothing.

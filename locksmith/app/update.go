@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
-	"github.com/coordd/coordd/locksmith/internal/host/update"
+	"github.com/coordd/coordd/locksmith/internal/update"
 )
 
 // RunUpdate starts a oneshot service of this machine, blocks shutdowns until it has ended, and leaves the result for the agent.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 )
 
 const mirrorError = "503 Service Unavailable"

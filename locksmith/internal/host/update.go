@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
-	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/update"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 )
 
 // ResetUpdate is [update.Unit.Reset].

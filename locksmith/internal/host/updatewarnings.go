@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 )
 
 const updateWarningsTimeout = 5 * time.Second

@@ -9,9 +9,9 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 const rebootListFile = "reboot-daemons" // in the state directory: a RebootList

@@ -3,7 +3,7 @@ package journal
 import (
 	"encoding/json"
 
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 const trialFile = "trial" // in the state directory: a daemons.List

@@ -6,10 +6,10 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
-	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/internal/update"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 // An update can replace an agent that kept no list of daemons. The new agent then judges that update.

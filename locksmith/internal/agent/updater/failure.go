@@ -6,10 +6,10 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/participant"
-	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/update"
 )
 
 // An update fails if its unit fails, if the machine is not healthy in time, or if somebody removes its packages before the

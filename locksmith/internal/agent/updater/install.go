@@ -6,10 +6,10 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
-	"github.com/coordd/coordd/locksmith/internal/host/update"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/internal/update"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 	"github.com/coordd/coordd/locksmith/line"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/participant"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes/human"
 )

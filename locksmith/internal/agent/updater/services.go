@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 	"github.com/coordd/coordd/locksmith/line"
 )
 

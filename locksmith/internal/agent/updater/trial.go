@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 // An updated machine is on trial until its rollout is over, which may take days. Until its soak ends, every daemon must run:

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 const recordTimeout = time.Minute // of the calls to systemd before the handover, and again of those after it

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/must"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 // asOneshot makes app an enabled oneshot service that has done its work.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/e2e/must"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 func saveAndLoad(list daemons.List) (loaded daemons.List) {

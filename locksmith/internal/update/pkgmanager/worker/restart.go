@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 )
 
 //go:embed needrestart.conf

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 // The agent judges the daemons after its reboot and its hooks. A unit that is started by hand has neither, and judges them at once.

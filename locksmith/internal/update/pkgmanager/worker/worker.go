@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 	"github.com/coordd/coordd/locksmith/line"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/host/pkgmanager"
+	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 )
 
 // With --security, apt gets preferences that put all other repositories below the installed versions. It then upgrades a package

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/must"
-	"github.com/coordd/coordd/locksmith/internal/host/daemons"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
+	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
 var (
