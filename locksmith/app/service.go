@@ -16,13 +16,15 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/machine"
-	"github.com/coordd/coordd/locksmith/internal/service"
+	"github.com/coordd/coordd/locksmith/internal/service/leader"
+	"github.com/coordd/coordd/locksmith/internal/service/timer"
+	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
 )
 
 // MinServiceTTL is the shortest lease under which a unit can run.
-const MinServiceTTL = service.MinTTL
+const MinServiceTTL = unit.MinTTL
 
 // ServiceRequest asks to run a unit of this machine under a leadership or a lock.
 type ServiceRequest struct {
@@ -41,21 +43,21 @@ type ServiceRequest struct {
 // ServiceName returns the default name of a unit's election or lock.
 func ServiceName(unit string) string { return strings.TrimSuffix(unit, ".service") }
 
-func serviceUnit(name string) (service.Unit, error) {
+func serviceUnit(name string) (unit.Unit, error) {
 	full := unitname.Full(name)
 	if !unitname.IsFull(full) || !strings.HasSuffix(full, ".service") || strings.HasSuffix(full, "@.service") {
-		return service.Unit{}, &Error{Text: fmt.Sprintf("%q is not the name of a service", name), Hint: "Name the service, also for a timer or a socket: report, not report.timer."}
+		return unit.Unit{}, &Error{Text: fmt.Sprintf("%q is not the name of a service", name), Hint: "Name the service, also for a timer or a socket: report, not report.timer."}
 	}
-	return service.Unit{Name: full, Systemd: service.Manager{}}, nil
+	return unit.Unit{Name: full, Systemd: unit.Manager{}}, nil
 }
 
-func (q *ServiceRequest) holder() (service.Holder, error) {
-	unit, err := serviceUnit(q.Unit)
+func (q *ServiceRequest) holder() (unit.Holder, error) {
+	service, err := serviceUnit(q.Unit)
 	if name := ServiceName(q.Unit); name != q.Unit { // as the instance of a template, it would name another unit
 		err = &Error{Text: fmt.Sprintf("name the service %s, without .service", name)}
 	}
-	return service.Holder{
-		Unit: unit, Name: cmp.Or(q.Name, ServiceName(q.Unit)), TTL: q.TTL, Connect: q.Connect, Explain: q.Explain, Report: q.Report, Ready: q.Ready,
+	return unit.Holder{
+		Unit: service, Name: cmp.Or(q.Name, ServiceName(q.Unit)), TTL: q.TTL, Connect: q.Connect, Explain: q.Explain, Report: q.Report, Ready: q.Ready,
 	}, err
 }
 
@@ -66,7 +68,7 @@ func (m *Machine) Lead(ctx context.Context, q *ServiceRequest) error {
 		return err
 	}
 	id, _ := m.ID() // without one, the host name alone names the candidate
-	return explainUnfit((&service.Candidate{Holder: holder, MachineID: id, Check: q.Check, Deadline: q.Deadline}).Run(ctx))
+	return explainUnfit((&leader.Candidate{Holder: holder, MachineID: id, Check: q.Check, Deadline: q.Deadline}).Run(ctx))
 }
 
 // RunTimer is lock-timer@.service.
@@ -75,11 +77,11 @@ func (m *Machine) RunTimer(ctx context.Context, q *ServiceRequest) error {
 	if err != nil {
 		return err
 	}
-	return explainUnfit((&service.Job{Holder: holder, Zone: time.Local}).Run(ctx))
+	return explainUnfit((&timer.Job{Holder: holder, Zone: time.Local}).Run(ctx))
 }
 
 func explainUnfit(err error) error {
-	if errors.Is(err, service.ErrUnfit) {
+	if errors.Is(err, unit.ErrUnfit) {
 		return &Error{Text: err.Error(), cause: err}
 	}
 	return err
@@ -133,11 +135,11 @@ func writeServices(w io.Writer, all []recipes.Service) {
 		fmt.Fprintln(w, "There are no services. To run one on exactly one machine, run on each: systemctl enable --now lock-leader@UNIT")
 	}
 	for _, s := range all {
-		fmt.Fprintf(w, "%s: %s\n", line.Printable(s.Name), service.DescribeLeader(&s))
+		fmt.Fprintf(w, "%s: %s\n", line.Printable(s.Name), leader.DescribeLeader(&s))
 		for _, candidate := range s.Candidates {
 			state := "standby"
 			if !candidate.IsReady {
-				state = "not ready: " + service.WhyNotReady(candidate)
+				state = "not ready: " + leader.WhyNotReady(candidate)
 			} else if s.Leader != nil && s.Leader.Lease == candidate.Lease {
 				state = "leader"
 			}
@@ -160,22 +162,22 @@ func (c *Client) MoveService(ctx context.Context, name, to, reason string) (*Res
 		return nil, err
 	}
 	hint := "'locksmithctl service list " + name + "' shows the candidates."
-	move := &service.Move{Store: c.Store, Name: name, To: to, Reason: cmp.Or(reason, "moved by "+c.By), Report: func(text string) { fmt.Fprintln(c.Notes, text) }}
+	move := &leader.Move{Store: c.Store, Name: name, To: to, Reason: cmp.Or(reason, "moved by "+c.By), Report: func(text string) { fmt.Fprintln(c.Notes, text) }}
 	target, err := move.Target(&s)
 	switch {
-	case errors.Is(err, service.ErrLeadsAlready):
+	case errors.Is(err, leader.ErrLeadsAlready):
 	case err != nil:
 		return nil, &Error{Text: err.Error(), Hint: hint, cause: err}
 	case c.DryRun:
 		return say(s, "Would move %s to %s.\n", name, line.Printable(s.Waiting[target].Holder.Host)), nil
 	default:
 		if s, err = move.Run(ctx, s, target); errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return nil, &Error{Text: "the move has not ended in time, and may go on: " + service.DescribeLeader(&s), Hint: hint, cause: err}
+			return nil, &Error{Text: "the move has not ended in time, and may go on: " + leader.DescribeLeader(&s), Hint: hint, cause: err}
 		} else if err != nil {
 			return nil, err
 		}
 	}
-	return say(s, "%s: %s\n", name, service.DescribeLeader(&s)), nil
+	return say(s, "%s: %s\n", name, leader.DescribeLeader(&s)), nil
 }
 
 // ForgetService removes a candidate that is not ready or, without a host, all candidates of a service.

@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/service"
+	"github.com/coordd/coordd/locksmith/internal/service/leader"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/reserved"
@@ -69,7 +69,7 @@ func (m *Machine) Lock(ctx context.Context, name, by string) (*slots.Slot, error
 func (m *Machine) addRemoteRules(ctx context.Context, p *pipeline.Pipeline) error {
 	m.addQuorum(p, quorum.Guard{IsRemote: true})
 
-	statuses, err := service.ReadStatuses(ctx, m.Store, p.Request.ID)
+	statuses, err := leader.ReadStatuses(ctx, m.Store, p.Request.ID)
 	if storeerr.IsAccess(err) { // the roles for reboots may not read elections
 		m.Warn(line.Printable(fmt.Sprintf("cannot tell whether a service under lock-leader@ needs %s: "+
 			"run lock on that machine, or as a user who also has the role %s", p.Request.Name(), reserved.RoleLockViewer)))
