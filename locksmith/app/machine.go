@@ -10,7 +10,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/action"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -28,7 +28,7 @@ type Machine struct {
 	agent    control.Settings
 	agentErr error // why agent is incomplete
 	input    config.Input
-	stateDir host.StateDir
+	stateDir statedir.Dir
 }
 
 // FindMachine asks the running agent for its settings, or else reads its files. With an error it returns what it could read.
@@ -38,7 +38,7 @@ func FindMachine(ctx context.Context, environ []string) (*Machine, error) {
 	return &Machine{
 		HasSettings: found.Source != control.FromDefaults, Group: found.Machine.Group,
 		Prefix: found.Store.Prefix, Endpoints: found.Store.Endpoints, Timeout: found.Store.Timeout,
-		agent: found, agentErr: err, input: in, stateDir: host.DefaultStateDir,
+		agent: found, agentErr: err, input: in, stateDir: statedir.Default,
 	}, err
 }
 

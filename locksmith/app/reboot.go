@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/action"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
@@ -160,4 +160,4 @@ func (m *Machine) howToOverride(c *Client, way rules.Way, why reason.List) strin
 }
 
 // SendNeedReboot sends update_engine's signal that an update needs a reboot.
-func SendNeedReboot(ctx context.Context) error { return host.SendNeedReboot(ctx) }
+func SendNeedReboot(ctx context.Context) error { return triggers.SendNeedReboot(ctx) }

@@ -15,9 +15,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -38,7 +38,7 @@ func newRebooting(t *testing.T) *rebooting {
 	id, err := usual.Machine.ReadID()
 	testenv.Need(t, err) // some containers have no machine ID
 	r := &rebooting{T: t, logind: bustest.StartLogind(t), id: id, machine: &Machine{
-		agent: control.SettingsOf(&usual), stateDir: host.StateDir(t.TempDir() + "/state"),
+		agent: control.SettingsOf(&usual), stateDir: statedir.Dir(t.TempDir() + "/state"),
 	}}
 	client, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{coorddtest.Start(t)}, Timeout: 10 * time.Second})
 	if err != nil {

@@ -23,8 +23,10 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
@@ -52,13 +54,13 @@ type simulated struct {
 	after       error
 	refuse      error // returned by Reboot
 	down        bool  // a shutdown is in progress
-	running     host.Release
-	target      host.Release // of the requests
-	placeholder bool         // logind has one
-	logindErr   error        // of the calls about the placeholder
-	scheduled   string       // the note about a shutdown that another program has scheduled
-	shutdownAt  time.Time    // of such a shutdown
-	answer      string       // of the sentinel command; it outlasts a boot
+	running     machine.Release
+	target      machine.Release // of the requests
+	placeholder bool            // logind has one
+	logindErr   error           // of the calls about the placeholder
+	scheduled   string          // the note about a shutdown that another program has scheduled
+	shutdownAt  time.Time       // of such a shutdown
+	answer      string          // of the sentinel command; it outlasts a boot
 
 	update   simulatedUpdate
 	silenced bool
@@ -92,15 +94,15 @@ func (m *simulated) Blocks(context.Context, []rules.Rule) reason.List {
 	}
 	return m.blocks
 }
-func (m *simulated) Wanted(context.Context) (requests []host.Request, err error) {
+func (m *simulated) Wanted(context.Context) (requests []triggers.Request, err error) {
 	if m.onWanted != nil {
 		m.onWanted()
 	}
 	for _, why := range m.wanted {
-		requests = append(requests, host.Request{Why: why, Made: m.made, For: m.target})
+		requests = append(requests, triggers.Request{Why: why, Made: m.made, For: m.target})
 	}
 	if m.answer != "" {
-		requests = append(requests, host.Request{Why: m.answer, EndsWithReboot: true})
+		requests = append(requests, triggers.Request{Why: m.answer, EndsWithReboot: true})
 	}
 	return requests, m.wantErr
 }
@@ -131,7 +133,7 @@ func (m *simulated) Hooks(_ context.Context, side string, variables map[string]s
 	m.do(side + " rebooted=" + variables["REBOOTED"])
 	return m.after
 }
-func (m *simulated) Running(context.Context) host.Release { return m.running }
+func (m *simulated) Running(context.Context) machine.Release { return m.running }
 func (m *simulated) SetPlaceholder(context.Context) error {
 	m.placeholder = m.logindErr == nil
 	return m.logindErr
@@ -209,7 +211,7 @@ func (w *world) restart() {
 	w.agent = New(Config{Units: w.units, Metrics: NewMetrics(prometheus.NewRegistry(), schedule), Setup: setup.Setup{
 		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts, Candidates: w.candidates,
 		Self: slots.Record{ID: cmp.Or(w.id, "m1"), Stage: w.stage, Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
-		Log:  slog.New(slog.DiscardHandler), StateDir: host.StateDir(w.state),
+		Log:  slog.New(slog.DiscardHandler), StateDir: statedir.Dir(w.state),
 	}})
 }
 

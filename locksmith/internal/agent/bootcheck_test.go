@@ -12,7 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -508,7 +508,7 @@ func TestListThatACommandHasLeft(t *testing.T) {
 		list, err := daemons.Machine{Systemd: w.systemd(), BootID: w.machine.bootID()}.Record(w.Context(), nil, w.now)
 		testenv.Must(w, err)
 		testenv.Must(w, slot.SetPhase(w.Context(), slots.Rebooting, w.machine.bootID(), ""))
-		testenv.Must(w, journal.LeaveRebootList(host.StateDir(w.state), journal.RebootList{BootID: w.machine.bootID(), Fence: slot.Fence(), Daemons: list}))
+		testenv.Must(w, journal.LeaveRebootList(statedir.Dir(w.state), journal.RebootList{BootID: w.machine.bootID(), Fence: slot.Fence(), Daemons: list}))
 	}
 
 	t.Run("beside an idle agent", func(t *testing.T) {

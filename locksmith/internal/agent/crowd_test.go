@@ -22,7 +22,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/operator"
 	"github.com/coordd/coordd/locksmith/internal/operator/notify"
 	"github.com/coordd/coordd/locksmith/internal/operator/report"
@@ -95,7 +95,7 @@ func (c *crowd) start(n int) {
 		c.machines = append(c.machines, m)
 		stateDir, err := os.MkdirTemp(dir, "")
 		testenv.Must(c, err)
-		c.running.Go(func() { c.run(m, host.StateDir(stateDir)) })
+		c.running.Go(func() { c.run(m, statedir.Dir(stateDir)) })
 		retry.Sleep(c.Context(), time.Until(began.Add(bootTime*time.Duration(i+1)/time.Duration(n))))
 		if i%16 == 0 {
 			awaitCPU(50 * time.Millisecond)
@@ -151,7 +151,7 @@ func (c *crowd) setPolicy(change func(*slots.Policy)) {
 }
 
 // run runs one machine through its boots.
-func (c *crowd) run(m *crowdMachine, dir host.StateDir) {
+func (c *crowd) run(m *crowdMachine, dir statedir.Dir) {
 	for boot := 1000 * m.index; ; {
 		if client, err := c.connect(m.index, &m.meter); err == nil { // otherwise systemd starts the agent again
 			client.Watcher = listingWatcher{client.Watcher, &c.watches}
@@ -188,7 +188,7 @@ func recordOf(machine int) slots.Record {
 }
 
 // runDaemon returns when the machine goes down.
-func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *simulated, dir host.StateDir) {
+func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *simulated, dir statedir.Dir) {
 	self := recordOf(m.index)
 	var settings config.Config
 	settings.Defaults()

@@ -17,8 +17,8 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum/quorumtest"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
@@ -182,7 +182,7 @@ func (f *fleet) addNodes(server *coordtest.Server) {
 		n := add(fmt.Sprint("m", i))
 		n.join()
 		n.stage, n.allowed = 2*i/fleetSize, config.Rollouts{Reboot: true, Restart: []string{web}, Update: upgradeUnit, WithoutUsers: true}
-		n.pending, n.machine.wanted, n.machine.target = true, []string{"a new kernel"}, host.Release{Kernel: newKernel.Kernel}
+		n.pending, n.machine.wanted, n.machine.target = true, []string{"a new kernel"}, machine.Release{Kernel: newKernel.Kernel}
 		f.startAgent(n, n.restart)
 		f.step(n)
 	}

@@ -17,7 +17,8 @@ import (
 	"github.com/coordd/coordd/locksmith/fleetlock"
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	commands "github.com/coordd/coordd/locksmith/internal/pipeline/action"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
@@ -257,7 +258,7 @@ func (*fleet) update(n *node) bool {
 	if !n.runsAgent() || len(n.machine.wanted) > 0 {
 		return false
 	}
-	n.machine.wanted, n.machine.made, n.machine.target = []string{"a new libc"}, time.Now(), host.Release{}
+	n.machine.wanted, n.machine.made, n.machine.target = []string{"a new libc"}, time.Now(), machine.Release{}
 	return true
 }
 
@@ -330,7 +331,7 @@ func (f *fleet) commandsOf(n *node) *commands.Machine {
 	own := config.Machine{ID: n.id, Hostname: n.hostname, Stage: n.stage, BootIDFile: filepath.Join(n.state, "kernel-boot-id")}
 	f.check(os.WriteFile(own.BootIDFile, []byte(n.machine.bootID()), 0o600))
 	return &commands.Machine{
-		Store: n.client, Prefix: slots.DefaultPrefix, Group: n.group, Timeout: time.Minute, StateDir: host.StateDir(n.state),
+		Store: n.client, Prefix: slots.DefaultPrefix, Group: n.group, Timeout: time.Minute, StateDir: statedir.Dir(n.state),
 		Agent: control.Settings{Machine: own, Rules: &control.Rules{}}, Logind: n.host(rules.Reboot), Warn: func(string) {},
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -74,7 +74,7 @@ func TestClaimOfACopiedDisk(t *testing.T) {
 		w.steps(Idle, Queued, Holding)
 		copied := t.TempDir()
 		claim := w.phases(slots.Held).Holders[0].Claim
-		if err := host.StateDir(copied).Write("slot", claim); err != nil || claim == "" {
+		if err := statedir.Dir(copied).Write("slot", claim); err != nil || claim == "" {
 			t.Fatalf("claim %q: %v", claim, err)
 		}
 		w.machine.wanted = nil

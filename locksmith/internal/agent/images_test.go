@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -157,7 +157,7 @@ func TestAnswersThatPassAfterTheReboot(t *testing.T) {
 func TestOnlyTheSentinelCommandMustAnswerAfterTheReboot(t *testing.T) {
 	inUpdates(t, func(w *world) {
 		r := w.stagesImage()
-		w.machine.answer, w.machine.wantErr = "", host.CommandError{Err: errors.New("exit code 2")}
+		w.machine.answer, w.machine.wantErr = "", triggers.CommandError{Err: errors.New("exit code 2")}
 		w.boot()
 		w.settle()
 		w.reported(r, rollout.Checking, "exit code 2")

@@ -8,7 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/presence"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -47,7 +47,7 @@ func TestEntryFollowsAReboot(t *testing.T) {
 		if m := w.listed(); m.Group != "web" || m.Zone != "rack-1" || m.Stage != 2 || m.Wanted != "a new kernel" || m.Kernel != oldRelease.Kernel {
 			t.Errorf("before the reboot the entry is %+v", m)
 		}
-		w.machine.running = host.Release{Kernel: "6.1.0-21", OS: "Flatcar 2"}
+		w.machine.running = machine.Release{Kernel: "6.1.0-21", OS: "Flatcar 2"}
 		w.boot()
 		w.steps(Verifying, Idle)
 		m := w.listed()

@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -164,7 +164,7 @@ func TestRebootLoopOverTheNetwork(t *testing.T) {
 	withState(t, func(w *world) {
 		w.runFor(time.Hour, 30*time.Second, func() {
 			w.state = t.TempDir()
-			if err := host.StateDir(w.state).Write("slot", w.agent.journal.Claim); err != nil { // in memory, it would have made no claim
+			if err := statedir.Dir(w.state).Write("slot", w.agent.journal.Claim); err != nil { // in memory, it would have made no claim
 				t.Fatal(err)
 			}
 			w.boot()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/participant"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
@@ -152,7 +152,7 @@ func TestRestartFailsUntilRetry(t *testing.T) {
 // TestRestartIsNotRepeatedAfterACrash: the next agent finds the disk as it was when systemd was asked.
 func TestRestartIsNotRepeatedAfterACrash(t *testing.T) {
 	inRollouts(t, func(w *world) {
-		r, disk := w.startRollout(rollout.Request{Unit: web}), host.StateDir(w.state)
+		r, disk := w.startRollout(rollout.Request{Unit: web}), statedir.Dir(w.state)
 		var saved []byte
 		w.units.onRestart = func(context.Context) (err error) {
 			saved, _, err = disk.Read("rollouts")

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
@@ -220,7 +220,7 @@ func TestNothingInterruptsAnUpdate(t *testing.T) {
 		"new agent":   func(w *world, _ *rollout.Rollout) { w.restart() },
 		"no setting":  func(w *world, _ *rollout.Rollout) { w.allowed.Update = ""; w.restart() },
 		"damaged journal": func(w *world, _ *rollout.Rollout) {
-			testenv.Must(w, host.StateDir(w.state).Write("machine", "{"))
+			testenv.Must(w, statedir.Dir(w.state).Write("machine", "{"))
 			w.restart()
 		},
 		"dead-holder policy": func(w *world, _ *rollout.Rollout) {

@@ -8,17 +8,17 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 var (
-	oldRelease = host.Release{Kernel: "6.1.0-18", OS: "Flatcar 1"}
-	newKernel  = host.Release{Kernel: "6.1.0-21"}
+	oldRelease = machine.Release{Kernel: "6.1.0-18", OS: "Flatcar 1"}
+	newKernel  = machine.Release{Kernel: "6.1.0-21"}
 )
 
 // upgrades reboots the machine for target. It comes back with running.
-func (w *world) upgrades(target, running host.Release) {
+func (w *world) upgrades(target, running machine.Release) {
 	w.Helper()
 	w.machine.running, w.machine.target = oldRelease, target
 	w.goesDown()
@@ -28,15 +28,15 @@ func (w *world) upgrades(target, running host.Release) {
 
 func TestFallback(t *testing.T) {
 	for name, test := range map[string]struct {
-		target, running host.Release
+		target, running machine.Release
 		failed          string
 	}{
 		"the new kernel":        {newKernel, newKernel, ""},
-		"a still newer kernel":  {newKernel, host.Release{Kernel: "6.1.0-22"}, ""},
-		"no kernel is expected": {host.Release{}, oldRelease, ""},
+		"a still newer kernel":  {newKernel, machine.Release{Kernel: "6.1.0-22"}, ""},
+		"no kernel is expected": {machine.Release{}, oldRelease, ""},
 		"the old kernel":        {newKernel, oldRelease, "rebooted for kernel 6.1.0-21, but runs 6.1.0-18 again"},
-		"the new system":        {host.Release{OS: "2"}, host.Release{Kernel: oldRelease.Kernel, OS: "Flatcar 2"}, ""},
-		"the old system":        {host.Release{OS: "2"}, oldRelease, "rebooted for version 2, but runs Flatcar 1 again"},
+		"the new system":        {machine.Release{OS: "2"}, machine.Release{Kernel: oldRelease.Kernel, OS: "Flatcar 2"}, ""},
+		"the old system":        {machine.Release{OS: "2"}, oldRelease, "rebooted for version 2, but runs Flatcar 1 again"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withState(t, func(w *world) {
@@ -78,7 +78,7 @@ func TestEndsOfAFallback(t *testing.T) {
 				if w.machine.isDrained() {
 					t.Errorf("the machine is still drained: %q", w.machine.calls)
 				}
-				w.machine.wanted, w.machine.target = []string{"libc"}, host.Release{}
+				w.machine.wanted, w.machine.target = []string{"libc"}, machine.Release{}
 				w.steps(Queued, Holding, Draining, Rebooting, Rebooting, Gone)
 				w.boot()
 				w.steps(Verifying, Idle)
@@ -103,7 +103,7 @@ func TestFallbackWithoutASlot(t *testing.T) {
 
 // TestRebootByHand: a machine that wanted a reboot and gets it without the agent is verified too.
 func TestRebootByHand(t *testing.T) {
-	bootsInto := func(w *world, running host.Release) {
+	bootsInto := func(w *world, running machine.Release) {
 		w.machine.running, w.machine.target, w.machine.blocks = oldRelease, newKernel, inhibited
 		w.steps(Idle, Blocked)
 		w.listed()
@@ -251,7 +251,7 @@ func TestTriggerFailsBeforeTheBoot(t *testing.T) {
 	withState(t, func(w *world) {
 		w.machine.running, w.machine.target = oldRelease, newKernel
 		w.toLastMoment()
-		w.machine.target, w.machine.wantErr = host.Release{}, errors.New("needrestart is broken")
+		w.machine.target, w.machine.wantErr = machine.Release{}, errors.New("needrestart is broken")
 		w.steps(Rebooting, Gone)
 		w.boot()
 		w.steps(Verifying, Failed)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/alerts"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
@@ -147,7 +147,7 @@ func (p *agentSetup) check(ctx context.Context, out io.Writer, ofAgent reason.Li
 	}
 	p.checkHealth(ctx, say, ofAgent)
 	if c.Silence.IsSet() {
-		if matchers, err := host.CheckSilence(ctx, &c.Silence, p.Self); err != nil {
+		if matchers, err := alerts.CheckSilence(ctx, &c.Silence, p.Self); err != nil {
 			say("silence", "does not work, so a reboot may page: %v", err)
 		} else {
 			say("silence", "Alertmanager answers; a reboot silences %s for %v", matchers, human.Duration(c.Silence.Duration))

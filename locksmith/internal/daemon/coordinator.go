@@ -12,7 +12,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/filelock"
 	"github.com/coordd/coordd/locksmith/line"
 )
 
@@ -41,7 +41,7 @@ func claimCoordinator(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = host.TryLock(file); err == nil {
+	if err = filelock.Try(file); err == nil {
 		err = errors.Join(file.Chmod(0o644), file.Truncate(0))
 	} else if errors.Is(err, syscall.EWOULDBLOCK) {
 		said, _ := io.ReadAll(io.LimitReader(file, coordinatorBytes)) // for operators

@@ -25,9 +25,11 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
 	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/shell"
+	"github.com/coordd/coordd/locksmith/internal/update/warnings"
 	"github.com/coordd/coordd/locksmith/internal/window"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -119,7 +121,7 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup, open
 		return nil, err
 	}
 	log = log.With("machine", id, "group", m.Group)
-	h, err := host.New(c, s.client, host.StateDir(os.Getenv("STATE_DIRECTORY")), log) // the unit sets it
+	h, err := host.New(c, s.client, statedir.Dir(os.Getenv("STATE_DIRECTORY")), log) // the unit sets it
 	if err != nil {
 		if !isShared {
 			s.close()
@@ -128,16 +130,16 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup, open
 	}
 	h.Candidates = control.Candidates(os.Environ())
 	if earlier != nil {
-		h.Follow(earlier.host)
+		h.Follow(earlier.host.Triggers)
 	}
-	others := host.RebootingUpdaters("/")
+	others := warnings.RebootingUpdaters("/")
 	return &agentSetup{host: h, store: s, Config: agent.Config{
 		Setup: setup.Setup{
 			Settings: c, Group: s.group, Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Machine: h, Schedule: schedule,
 			StateDir: h.StateDir, Candidates: h.Candidates, Log: log,
 			Self: slots.Record{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
 		},
-		Notes: slices.Concat(others, quorumNotes(c)), OthersReboot: len(others) > 0, Boots: journal.Boots(host.DefaultStateDir),
+		Notes: slices.Concat(others, quorumNotes(c)), OthersReboot: len(others) > 0, Boots: journal.Boots(statedir.Default),
 		Units: unitsOf(c, s, log), ChecksGroupName: true, Changed: h.Changed,
 	}}, nil
 }

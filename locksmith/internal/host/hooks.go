@@ -6,8 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
+	"github.com/coordd/coordd/locksmith/internal/host/kubernetes"
 )
 
 const maxVariable = 1 << 10 // bytes
@@ -44,4 +46,18 @@ func (h *Host) Hooks(ctx context.Context, side string, variables map[string]stri
 		log.Info("hook finished", "took", time.Since(start).Round(time.Millisecond))
 	}
 	return nil
+}
+
+// runHook runs a built-in hook or a program.
+func (h *Host) runHook(ctx context.Context, argv []string, o command.Options) error {
+	node := kubernetes.Local(h.Settings, h.StateDir)
+	switch argv[0] {
+	case config.HookDrain:
+		return node.Drain(ctx, o.Line)
+	case config.HookUncordon:
+		return node.Uncordon(ctx, o.Line)
+	}
+
+	o.Env = append(o.Env, node.Env()...)
+	return command.Check(ctx, argv, o)
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/internal/host/hosttest"
 )
 
 // runner returns a host that logs without times. $TRACE names a file for its programs;
@@ -43,8 +44,8 @@ func runner(t *testing.T, c config.Hooks) (r *Host, trace func() []string, log *
 func TestOrderAndEnvironment(t *testing.T) {
 	const tell = `echo "$LOCKSMITH_HOOK $LOCKSMITH_REASON $LOCKSMITH_BOOT_ID" >> $TRACE`
 	r, trace, log := runner(t, config.Hooks{
-		Before: [][]string{shell(tell), shell("echo 2 >> $TRACE; echo drained; echo careful >&2"), shell("echo 3 >> $TRACE")},
-		After:  [][]string{shell(tell)},
+		Before: [][]string{hosttest.Shell(tell), hosttest.Shell("echo 2 >> $TRACE; echo drained; echo careful >&2"), hosttest.Shell("echo 3 >> $TRACE")},
+		After:  [][]string{hosttest.Shell(tell)},
 	})
 	reboot := map[string]string{"REASON": "a kernel; $(id)\x00", "BOOT_ID": "b1"}
 	if err := r.Hooks(t.Context(), "before", reboot, nil); err != nil {
@@ -74,12 +75,12 @@ func TestFirstFailureEnds(t *testing.T) {
 		program []string
 		want    string
 	}{
-		"an exit code":      {shell("echo pods are left >&2; exit 3"), "hooks: before: /bin/sh: exit code 3: pods are left"},
-		"a silent failure":  {shell("exit 1"), "hooks: before: /bin/sh: exit code 1"},
+		"an exit code":      {hosttest.Shell("echo pods are left >&2; exit 3"), "hooks: before: /bin/sh: exit code 3: pods are left"},
+		"a silent failure":  {hosttest.Shell("exit 1"), "hooks: before: /bin/sh: exit code 1"},
 		"a missing program": {[]string{"/nowhere/drain"}, "hooks: before: command: start: fork/exec /nowhere/drain: no such file or directory"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, trace, _ := runner(t, config.Hooks{Before: [][]string{shell("echo first >> $TRACE"), c.program, shell("echo third >> $TRACE")}})
+			r, trace, _ := runner(t, config.Hooks{Before: [][]string{hosttest.Shell("echo first >> $TRACE"), c.program, hosttest.Shell("echo third >> $TRACE")}})
 			err := r.Hooks(t.Context(), "before", nil, nil)
 			if err == nil || err.Error() != c.want {
 				t.Errorf("Before returned %v, want %s", err, c.want)
@@ -92,7 +93,7 @@ func TestFirstFailureEnds(t *testing.T) {
 }
 
 func TestStopsBetweenPrograms(t *testing.T) {
-	r, trace, _ := runner(t, config.Hooks{Before: [][]string{shell("echo first >> $TRACE"), shell("echo second >> $TRACE")}})
+	r, trace, _ := runner(t, config.Hooks{Before: [][]string{hosttest.Shell("echo first >> $TRACE"), hosttest.Shell("echo second >> $TRACE")}})
 	paused := errors.New("paused")
 	answers := []error{nil, paused}
 	err := r.Hooks(t.Context(), "before", nil, func() (answer error) {
@@ -105,7 +106,7 @@ func TestStopsBetweenPrograms(t *testing.T) {
 }
 
 func TestHangIsKilled(t *testing.T) {
-	r, _, _ := runner(t, config.Hooks{After: [][]string{shell(`trap "" TERM; while :; do sleep 60; done`)}, Timeout: 50 * time.Millisecond})
+	r, _, _ := runner(t, config.Hooks{After: [][]string{hosttest.Shell(`trap "" TERM; while :; do sleep 60; done`)}, Timeout: 50 * time.Millisecond})
 	err := r.Hooks(t.Context(), "after", nil, nil)
 	if err == nil || err.Error() != "hooks: after: command: /bin/sh did not finish: timed out after 50ms" {
 		t.Errorf("After returned %v, want a timeout", err)
@@ -114,7 +115,7 @@ func TestHangIsKilled(t *testing.T) {
 
 // TestEndsWithTheContext: when the agent stops, its hooks end.
 func TestEndsWithTheContext(t *testing.T) {
-	r, _, _ := runner(t, config.Hooks{After: [][]string{shell("sleep 600")}})
+	r, _, _ := runner(t, config.Hooks{After: [][]string{hosttest.Shell("sleep 600")}})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	stopped := errors.New("the agent stops")
 	cancel(stopped)

@@ -2,77 +2,46 @@ package host
 
 import (
 	"errors"
+	"log/slog"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/godbus/dbus/v5"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+	"github.com/coordd/coordd/locksmith/internal/host/hosttest"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/recipes/human"
 )
 
-func TestBootIDFile(t *testing.T) {
-	h := &Host{Settings: &config.Config{Reboot: config.Reboot{Command: []string{"true"}}}}
-	h.Settings.Machine.BootIDFile = filepath.Join(t.TempDir(), "boot-id")
-	if id, err := h.BootID(t.Context()); err == nil {
-		t.Errorf("BootID returned %q for a missing file", id)
+func newHost(t *testing.T, c *config.Config, store *clientv3.Client, state statedir.Dir) *Host {
+	t.Helper()
+	h, err := New(c, store, state, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
 	}
-	write(t, h.Settings.Machine.BootIDFile, " \n")
-	if id, err := h.BootID(t.Context()); err == nil {
-		t.Errorf("BootID returned %q for an empty file", id)
-	}
-	write(t, h.Settings.Machine.BootIDFile, "b00t\n")
-	if id, err := h.BootID(t.Context()); err != nil || id != "b00t" {
-		t.Errorf("BootID returned %q, %v, want b00t", id, err)
-	}
+	return h
 }
 
-// properties is a fake systemd that counts soft reboots.
-type properties struct {
-	count   atomic.Int64  // negative: this systemd does not count them
-	started atomic.Uint64 // 0: it does not say
-}
-
-func (p *properties) Get(_, name string) (dbus.Variant, *dbus.Error) {
-	if started := p.started.Load(); started != 0 && name == "UserspaceTimestampMonotonic" {
-		return dbus.MakeVariant(started), nil
-	}
-	count := p.count.Load()
-	if count < 0 || name != "SoftRebootsCount" {
-		return dbus.Variant{}, dbus.NewError("org.freedesktop.DBus.Error.UnknownProperty", nil)
-	}
-	return dbus.MakeVariant(uint32(count)), nil
-}
-
-// TestSoftReboots: a soft reboot changes the boot id, although the kernel's boot id stays the same.
-func TestSoftReboots(t *testing.T) {
-	b := bustest.Start(t)
-	h := &Host{Settings: &config.Config{Machine: config.Machine{BootIDFile: filepath.Join(t.TempDir(), "boot-id")}}}
-	write(t, h.Settings.Machine.BootIDFile, "b00t\n")
-	want := func(want string) {
-		t.Helper()
-		if id, err := h.BootID(t.Context()); err != nil || id != want {
-			t.Errorf("BootID returned %q, %v, want %q", id, err, want)
+// TestMissingPrograms: they are an error at the start.
+func TestMissingPrograms(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	for want, c := range map[string]config.Config{
+		`triggers.sentinel_command: exec: "no-such"`:     {Triggers: config.Triggers{SentinelCommand: []string{"no-such"}}},
+		`triggers.sentinel_command: exec: "/etc/passwd"`: {Triggers: config.Triggers{SentinelCommand: []string{"/etc/passwd"}}},
+		`triggers.needrestart: exec: "needrestart"`:      {Triggers: config.Triggers{Needrestart: true}},
+		`triggers.dnf: exec: "dnf"`:                      {Triggers: config.Triggers{DNF: true}},
+		`kubernetes: exec: "kubectl"`:                    {Kubernetes: config.Kubernetes{Drain: true}},
+		`reboot.command: exec: "no-such"`:                {Reboot: config.Reboot{Command: []string{"no-such", "now"}}},
+	} {
+		if _, err := New(&c, nil, "", slog.New(slog.DiscardHandler)); err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("New returned %v, want %s", err, want)
 		}
-	}
-	want("b00t") // there is no systemd
-	systemd := &properties{}
-	systemd.count.Store(-1)
-	b.Serve("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.DBus.Properties", systemd)
-	want("b00t")
-	systemd.count.Store(0)
-	want("b00t")
-	systemd.count.Store(2)
-	want("b00t+2")
-	b.Stop()
-	if id, err := h.BootID(t.Context()); err == nil {
-		t.Errorf("BootID returned %q without an answer from systemd", id)
 	}
 }
 
@@ -83,12 +52,12 @@ func TestSoftRebootsWithoutACount(t *testing.T) {
 	c.Machine.BootIDFile = filepath.Join(t.TempDir(), "boot-id")
 	c.Blockers.Timeout = time.Minute
 	c.Reboot = config.Reboot{Method: config.MethodSoftReboot, Timeout: 100 * time.Millisecond}
-	write(t, c.Machine.BootIDFile, "b00t\n")
-	h := &Host{Settings: &c}
+	hosttest.Write(t, c.Machine.BootIDFile, "b00t\n")
+	h := newHost(t, &c, nil, "")
 	if blocks := h.Blocks(t.Context(), rules.All()); len(blocks) != 1 || !strings.Contains(blocks[0].Detail, "does not count soft reboots") {
 		t.Errorf("without a state directory, %v blocks the reboot", blocks)
 	}
-	h.StateDir = StateDir(t.TempDir())
+	h = newHost(t, &c, nil, statedir.Dir(t.TempDir()))
 	if blocks := h.Blocks(t.Context(), rules.All()); len(blocks) != 0 {
 		t.Errorf("%v blocks the reboot", blocks)
 	}
@@ -120,31 +89,8 @@ func TestSoftRebootsWithoutACount(t *testing.T) {
 			t.Errorf("after a soft reboot, Uptime returned %v, %v", uptime, err)
 		}
 	}
-	write(t, c.Machine.BootIDFile, "another\n")
+	hosttest.Write(t, c.Machine.BootIDFile, "another\n")
 	want("another")
-}
-
-// TestContainerReboots: the boot id of a container changes with each boot, although it sees that of its host.
-func TestContainerReboots(t *testing.T) {
-	b, systemd := bustest.Start(t), &properties{}
-	b.Serve("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.DBus.Properties", systemd)
-	c := &config.Config{Machine: config.Machine{BootIDFile: filepath.Join(t.TempDir(), "boot-id")}, Reboot: config.Reboot{Command: []string{"true"}}}
-	state := StateDir(t.TempDir())
-	for _, step := range []struct {
-		kernel  string
-		started uint64
-		want    string
-	}{
-		{"b00t", 0, "b00t"}, {"b00t", 7, "b00t"}, {"b00t", 7, "b00t"},
-		{"b00t", 90, "b00t~1"}, {"b00t", 0, "b00t~1"}, {"b00t", 90, "b00t~1"},
-		{"b00t", 200, "b00t~2"}, {"other", 8, "other"},
-	} {
-		write(t, c.Machine.BootIDFile, step.kernel)
-		systemd.started.Store(step.started)
-		if id, err := (&Host{Settings: c, StateDir: state}).BootID(t.Context()); err != nil || id != step.want {
-			t.Errorf("%+v: BootID returned %q, %v", step, id, err)
-		}
-	}
 }
 
 // TestLogindEndsWithTheShutdown: its silence does not say that the shutdown was cancelled.
@@ -184,14 +130,6 @@ func TestRebootCommand(t *testing.T) {
 		err := (&Host{Settings: &config.Config{Reboot: config.Reboot{Command: test.command, Timeout: timeout}}}).Reboot(t.Context())
 		if (test.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), test.want) || errors.Is(err, bus.ErrUncertain) != test.uncertain {
 			t.Errorf("%q: %v, want %q, uncertain %t", test.command, err, test.want, test.uncertain)
-		}
-	}
-}
-
-func TestIsInMemory(t *testing.T) {
-	for dir, want := range map[string]bool{"/dev/shm": true, "/var/tmp": false, "/proc": false, "/no/such": false} {
-		if got := isInMemory(dir); got != want {
-			t.Errorf("isInMemory(%s) = %t", dir, got)
 		}
 	}
 }

@@ -2,12 +2,13 @@ package host
 
 import (
 	"context"
-	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
+	"github.com/coordd/coordd/locksmith/internal/update/warnings"
 )
 
 // ResetUpdate is [update.Unit.Reset].
@@ -22,8 +23,13 @@ func (h *Host) StartUpdate(ctx context.Context, unit string) error {
 
 // UpdateResult is [update.Unit.Result]. The update outdates what the triggers have said before.
 func (h *Host) UpdateResult(ctx context.Context, unit string) (update.Result, error) {
-	h.needrestart.since, h.dnf.since = time.Time{}, time.Time{}
+	h.ForgetAnswers()
 	return update.Local(unit).Result(ctx)
+}
+
+// UpdateWarnings is [warnings.OfUnit].
+func (h *Host) UpdateWarnings(ctx context.Context, unit string) reason.List {
+	return warnings.OfUnit(ctx, unit)
 }
 
 // Packages is [update.Packages].

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
@@ -91,7 +91,7 @@ const (
 	UnknownBoot = "unknown"
 )
 
-func (m *State) save(dir host.StateDir) error {
+func (m *State) save(dir statedir.Dir) error {
 	lastOf := func(all []string) []string { return all[max(0, len(all)-maxPersisted):] }
 	m.Boots, m.Claims = lastOf(m.Boots), lastOf(m.Claims)
 	b, _ := json.Marshal(m) // strings can always be encoded
@@ -157,7 +157,7 @@ func (j *Journal) SyncGap() {
 }
 
 // Boots returns the last boot ids of the machine from the state directory of its agent, or nil.
-func Boots(dir host.StateDir) []string {
+func Boots(dir statedir.Dir) []string {
 	var m State
 	_, _ = dir.ReadJSON(machineFile, &m) // a damaged one has no boot ids
 	return m.Boots
@@ -165,7 +165,7 @@ func Boots(dir host.StateDir) []string {
 
 // RememberBoot saves a boot id in the state directory, unless an agent has done so. After the next boot, the agent
 // recognizes a slot by it, whatever the machine is called then.
-func RememberBoot(dir host.StateDir, bootID string) error {
+func RememberBoot(dir statedir.Dir, bootID string) error {
 	var m State
 	if _, err := dir.ReadJSON(machineFile, &m); err != nil || slices.Contains(m.Boots, bootID) {
 		return err

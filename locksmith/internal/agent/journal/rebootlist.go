@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
@@ -22,7 +22,7 @@ type RebootList struct {
 // Exists reports whether l is a list, which may be empty.
 func (l *RebootList) Exists() bool { return l.BootID != "" }
 
-func (l *RebootList) save(dir host.StateDir) error {
+func (l *RebootList) save(dir statedir.Dir) error {
 	text, err := json.Marshal(l)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (j *Journal) loadRebootList() {
 
 // LeaveRebootList saves the list of a command that reboots the machine, for the agent of the next boot. If an agent has drained
 // the machine with the same slot, its list stays, because only that one has the daemons which the drain has stopped.
-func LeaveRebootList(dir host.StateDir, l RebootList) error {
+func LeaveRebootList(dir statedir.Dir, l RebootList) error {
 	var state State
 	var earlier RebootList
 	_, _ = dir.ReadJSON(machineFile, &state) // a damaged file is no reason to keep a list

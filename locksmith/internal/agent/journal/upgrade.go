@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
 // Upgrade is the target of a requested reboot. It applies to a manual reboot too. If a new kernel or operating system does not
 // start, the boot loader may fall back to the old one. Then the machine is healthy, but the update is bad.
 type Upgrade struct {
-	BootID string       `json:"boot_id"` // in which the reboot was requested
-	From   host.Release `json:"from"`
-	To     host.Release `json:"to"` // has only what must change, which may be nothing
+	BootID string          `json:"boot_id"` // in which the reboot was requested
+	From   machine.Release `json:"from"`
+	To     machine.Release `json:"to"` // has only what must change, which may be nothing
 }
 
 // SetUpgrade saves what the next reboot is for.
@@ -57,7 +57,7 @@ func (u Upgrade) IsDone(bootID string) bool { return u.BootID != "" && u.BootID 
 
 // Missed returns why the reboot has missed its purpose, or "". Any other release than the old one is
 // a success: a still newer one may have been installed meanwhile.
-func (u Upgrade) Missed(bootID string, running host.Release) string {
+func (u Upgrade) Missed(bootID string, running machine.Release) string {
 	switch {
 	case !u.IsDone(bootID):
 	case u.To.Kernel != "" && u.From.Kernel != "" && u.From.Kernel == running.Kernel:

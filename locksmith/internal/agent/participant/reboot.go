@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -17,7 +17,7 @@ import (
 // A rollout is a trigger that requests one reboot for each attempt. So it needs none of the guards against requests that repeat.
 
 // Requests returns the requests of rollouts. Without mayUpdate, it leaves out updates that have not begun: they are no reason to reboot.
-func (p *Participant) Requests(mayUpdate bool, now time.Time) (requests []host.Request) {
+func (p *Participant) Requests(mayUpdate bool, now time.Time) (requests []triggers.Request) {
 	p.requested = nil
 	var nextUpdate *task
 	if mayUpdate {
@@ -26,8 +26,8 @@ func (p *Participant) Requests(mayUpdate bool, now time.Time) (requests []host.R
 	for _, t := range p.Tasks {
 		if t.isReboot() && t.BootID == p.BootID && p.isDue(t, now) && (t == nextUpdate || !t.awaitsUpdate()) {
 			p.requested = append(p.requested, t)
-			kernel := host.Release{Kernel: line.Of(t.Rollout.Kernel, maxWhy)}
-			requests = append(requests, host.Request{Why: t.purpose(), Made: t.Progress.Waiting, For: kernel})
+			kernel := machine.Release{Kernel: line.Of(t.Rollout.Kernel, maxWhy)}
+			requests = append(requests, triggers.Request{Why: t.purpose(), Made: t.Progress.Waiting, For: kernel})
 		}
 	}
 	return requests

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/line"
 )
@@ -125,7 +125,7 @@ type taskList struct {
 	saved  string // the tasks in the file
 }
 
-func (l *taskList) load(dir host.StateDir) {
+func (l *taskList) load(dir statedir.Dir) {
 	*l = taskList{}
 	_, err := dir.ReadJSON(tasksFile, l)
 	if err == nil && slices.Contains(l.Tasks, nil) {
@@ -138,7 +138,7 @@ func (l *taskList) load(dir host.StateDir) {
 }
 
 // save makes the tasks durable, if they have changed.
-func (l *taskList) save(dir host.StateDir) error {
+func (l *taskList) save(dir statedir.Dir) error {
 	tasks := encode(l.Tasks)
 	if tasks == l.saved || l.damage != nil {
 		return l.damage

@@ -6,6 +6,8 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/update"
@@ -19,12 +21,12 @@ type Machine interface {
 	BootID(ctx context.Context) (string, error)        // differs after every boot and every soft reboot
 	Uptime(ctx context.Context) (time.Duration, error) // since the current boot began
 	Member(ctx context.Context) (string, error)        // name in the store's cluster, "" if the machine is not a member
-	Running(ctx context.Context) host.Release          // kernel and operating system
+	Running(ctx context.Context) machine.Release       // kernel and operating system
 
-	Wanted(ctx context.Context) (requests []host.Request, err error) // for a reboot; they are valid even with an error
-	Blocks(ctx context.Context, asked []rules.Rule) reason.List      // what the blockers of these rules forbid now
-	Quorum(ctx context.Context) reason.List                          // why the store cannot spare the machine now
-	QuorumForCommand(ctx context.Context) reason.List                // likewise, but only a store of three or more voters objects
+	Wanted(ctx context.Context) (requests []triggers.Request, err error) // for a reboot; they are valid even with an error
+	Blocks(ctx context.Context, asked []rules.Rule) reason.List          // what the blockers of these rules forbid now
+	Quorum(ctx context.Context) reason.List                              // why the store cannot spare the machine now
+	QuorumForCommand(ctx context.Context) reason.List                    // likewise, but only a store of three or more voters objects
 
 	Sessions(ctx context.Context) ([]bus.Session, error)      // of logged-in users
 	Warn(ctx context.Context, why string, at time.Time) error // tells logged-in users when the machine reboots

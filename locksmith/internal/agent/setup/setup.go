@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/rollout"
@@ -33,7 +34,7 @@ type Setup struct {
 	Rollouts *rollout.Store // of the group's store; nil: the agent knows of none
 	Machine  Machine
 	Schedule *window.Schedule
-	StateDir host.StateDir
+	StateDir statedir.Dir
 	Log      *slog.Logger
 	Self     slots.Record // the machine: ID, Hostname, Zone, Stage and Priority
 
@@ -42,7 +43,7 @@ type Setup struct {
 	// The agent sets the following when it starts.
 
 	BootID   string
-	Running  host.Release
+	Running  machine.Release
 	OnAnswer func() // of the store
 	// MustReport, if not nil, reports whether the machine's status has ended, and nothing is more urgent than a new one.
 	MustReport func() bool

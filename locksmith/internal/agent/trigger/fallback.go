@@ -8,7 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 )
 
 // On a system with images, the sentinel command says whether an image waits for its boot. If it gives the same answer after the
@@ -16,12 +16,12 @@ import (
 
 // noteAnswer remembers since which boot the sentinel command gives its answer. failed is the error of the triggers that did not
 // answer. noteAnswer returns that of the command.
-func (q *Requests) noteAnswer(requests []host.Request, failed error) error {
-	if err, ok := errors.AsType[host.CommandError](failed); ok {
+func (q *Requests) noteAnswer(requests []triggers.Request, failed error) error {
+	if err, ok := errors.AsType[triggers.CommandError](failed); ok {
 		return err
 	}
 
-	i := slices.IndexFunc(requests, func(r host.Request) bool { return r.EndsWithReboot })
+	i := slices.IndexFunc(requests, func(r triggers.Request) bool { return r.EndsWithReboot })
 	switch {
 	case i < 0:
 		q.Journal.SetAnswer(journal.Answer{})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 )
 
 // handledRequests are requests that the last reboot completed but that still exist, such as a
@@ -34,7 +34,7 @@ func (q *Requests) Completed(why string, went time.Time) {
 
 // review forgets completed requests that have ended. If there is a new request, it forgets
 // all of them. failed is the error of the triggers that did not answer.
-func (q *Requests) review(ctx context.Context, requests []host.Request, failed error, now time.Time) {
+func (q *Requests) review(ctx context.Context, requests []triggers.Request, failed error, now time.Time) {
 	if q.handled.isZero() || len(requests) == 0 && failed != nil {
 		return
 	}
@@ -44,7 +44,7 @@ func (q *Requests) review(ctx context.Context, requests []host.Request, failed e
 	if uptime, err := q.Machine.Uptime(ctx); err == nil {
 		booted = now.Add(-uptime)
 	}
-	isNew := func(r host.Request) bool { return !q.handled.completed(r, booted, now) }
+	isNew := func(r triggers.Request) bool { return !q.handled.completed(r, booted, now) }
 	switch {
 	case len(requests) == 0, slices.ContainsFunc(requests, isNew):
 		q.handled = handledRequests{}
@@ -55,7 +55,7 @@ func (q *Requests) review(ctx context.Context, requests []host.Request, failed e
 
 // completed reports whether the last reboot completed a request: it has the same text, and
 // was not made after the boot.
-func (s *handledRequests) completed(r host.Request, booted, now time.Time) bool {
+func (s *handledRequests) completed(r triggers.Request, booted, now time.Time) bool {
 	if r.Made.After(booted) && !r.Made.After(now) { // ignore a time in the future
 		return false
 	}
@@ -63,7 +63,7 @@ func (s *handledRequests) completed(r host.Request, booted, now time.Time) bool 
 }
 
 // names reports whether a request with the same text is among the completed ones.
-func (s *handledRequests) names(r host.Request) bool {
+func (s *handledRequests) names(r triggers.Request) bool {
 	return strings.Contains("; "+s.reasons+"; ", "; "+r.Why+"; ")
 }
 
@@ -82,7 +82,7 @@ func (q *Requests) ReviewMeanwhile(ctx context.Context, now time.Time) {
 	}
 }
 
-func reasonsOf(requests []host.Request) string {
+func reasonsOf(requests []triggers.Request) string {
 	var reasons []string
 	for _, r := range requests {
 		reasons = append(reasons, r.Why)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 )
 
@@ -24,8 +24,8 @@ type undoneDrains struct {
 }
 
 // review forgets the drains if the request has ended or was made again, or if the settings have changed.
-func (u *undoneDrains) review(requests []host.Request, now time.Time, settings *config.Config) {
-	isNew := func(r host.Request) bool { return r.Made.After(u.last) && !r.Made.After(now) }
+func (u *undoneDrains) review(requests []triggers.Request, now time.Time, settings *config.Config) {
+	isNew := func(r triggers.Request) bool { return r.Made.After(u.last) && !r.Made.After(now) }
 	if len(requests) == 0 || slices.ContainsFunc(requests, isNew) || settings != u.settings {
 		*u = undoneDrains{}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
@@ -31,7 +31,7 @@ type Requests struct {
 
 // Ask finds out whether a reboot is wanted. It returns an error if nothing requests one but some triggers
 // have not answered. Then the last answer stays, and later stages wait for the next.
-func (q *Requests) Ask(ctx context.Context, ofRollouts []host.Request, now time.Time) error {
+func (q *Requests) Ask(ctx context.Context, ofRollouts []triggers.Request, now time.Time) error {
 	requests, err := q.Machine.Wanted(ctx)
 	q.IsForRollout = len(ofRollouts) > 0
 	q.IsDecided = len(requests) > 0 || q.IsForRollout || err == nil
@@ -57,7 +57,7 @@ func (q *Requests) Ask(ctx context.Context, ofRollouts []host.Request, now time.
 }
 
 // noteNeed records since when the triggers have been asking. failed is the error of those that did not answer.
-func (q *Requests) noteNeed(own []host.Request, failed error, now time.Time) {
+func (q *Requests) noteNeed(own []triggers.Request, failed error, now time.Time) {
 	switch {
 	case len(own) == 0 && failed == nil:
 		q.Journal.SetNeed(journal.Need{})
@@ -74,7 +74,7 @@ func (q *Requests) noteNeed(own []host.Request, failed error, now time.Time) {
 
 // expect records what the requests want to boot. failed is the error of the triggers that did not answer: what
 // those wanted stays.
-func (q *Requests) expect(requests []host.Request, failed error) {
+func (q *Requests) expect(requests []triggers.Request, failed error) {
 	if len(requests) == 0 || q.IsSpent() {
 		q.Journal.SetUpgrade(journal.Upgrade{})
 		return
@@ -84,7 +84,7 @@ func (q *Requests) expect(requests []host.Request, failed error) {
 		u.To = q.Journal.Upgrade.To
 	}
 	for _, r := range requests {
-		u.To = host.Release{Kernel: exactKernel(u.To.Kernel, r.For.Kernel), OS: cmp.Or(r.For.OS, u.To.OS)}
+		u.To = machine.Release{Kernel: exactKernel(u.To.Kernel, r.For.Kernel), OS: cmp.Or(r.For.OS, u.To.OS)}
 	}
 	q.Journal.SetUpgrade(u)
 }

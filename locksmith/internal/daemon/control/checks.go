@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/url"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/blockers"
+	"github.com/coordd/coordd/locksmith/internal/host/checks"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
@@ -30,30 +31,31 @@ type Health struct {
 	Verdict   health.Verdict `json:"verdict,omitempty"`
 }
 
-// Blocks is [host.Host.Blocks].
+// Blocks is [blockers.Blockers.Blocks].
 func (c Checks) Blocks(ctx context.Context, asked []rules.Rule) (why reason.List) {
 	query := url.Values{}
 	for _, rule := range asked {
 		query.Add("rule", string(rule))
 	}
-	here, err := c.ask(ctx, "/blockers?"+query.Encode(), &why)
+	settings, err := c.ask(ctx, "/blockers?"+query.Encode(), &why)
 	switch {
 	case err != nil:
 		return reason.List{reason.New(reason.Other, "the blockers give no answer: "+err.Error())}
-	case here != nil:
-		return here.Blocks(ctx, asked)
+	case settings != nil:
+		return blockers.Blockers{Settings: settings, StateDir: statedir.Default}.Blocks(ctx, asked)
 	}
 	return why
 }
 
-// Health is [host.Host.HealthAfterRestart].
+// Health is [checks.Checker.HealthAfterRestart].
 func (c Checks) Health(ctx context.Context) (instances string, failed error) {
 	var answer Health
-	here, err := c.ask(ctx, "/health", &answer)
+	settings, err := c.ask(ctx, "/health", &answer)
 	switch {
 	case err != nil:
 		return "", err
-	case here != nil:
+	case settings != nil:
+		here := checks.Checker{Settings: settings, StateDir: statedir.Default, Candidates: Candidates(c.Input.Environ)}
 		return here.HealthAfterRestart(ctx)
 	case answer.Failed != "":
 		return answer.Instances, health.WithVerdict(errors.New(answer.Failed), answer.Verdict)
@@ -61,8 +63,8 @@ func (c Checks) Health(ctx context.Context) (instances string, failed error) {
 	return answer.Instances, nil
 }
 
-// ask gets the answer of the agent or, if no agent can give one, returns a host with the settings in the files.
-func (c Checks) ask(ctx context.Context, path string, answer any) (here *host.Host, err error) {
+// ask gets the answer of the agent or, if no agent can give one, returns the settings in the files, with which the caller asks itself.
+func (c Checks) ask(ctx context.Context, path string, answer any) (settings *config.Config, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checksTimeout)
 	defer cancel()
 	err = call(ctx, c.Input.Environ, PrivateSocket, http.MethodPost, path, answer)
@@ -73,7 +75,5 @@ func (c Checks) ask(ctx context.Context, path string, answer any) (here *host.Ho
 	if err != nil {
 		return nil, fmt.Errorf("read the settings of locksmithd: %w", err)
 	}
-	return &host.Host{
-		Settings: &loaded.Config, StateDir: host.DefaultStateDir, Candidates: Candidates(c.Input.Environ), Log: slog.New(slog.DiscardHandler),
-	}, nil
+	return &loaded.Config, nil
 }

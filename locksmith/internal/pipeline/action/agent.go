@@ -8,7 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/manual"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/blockers"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
@@ -69,7 +69,7 @@ func (m *Machine) ignoreOwnLogins(c *admission.Controller) {
 			return why
 		}
 		why = slices.DeleteFunc(why, func(r reason.Reason) bool { return r.Code == reason.Users })
-		return append(why, host.UsersBesides(ctx, bus.RebootTimeout, bus.Caller(m.Input.Environ))...)
+		return append(why, blockers.UsersBesides(ctx, bus.RebootTimeout, bus.Caller(m.Input.Environ))...)
 	}
 }
 

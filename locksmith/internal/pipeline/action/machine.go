@@ -15,7 +15,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/daemon/control"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
@@ -39,10 +39,10 @@ type Machine struct {
 	Force         bool          // see [rules.Way.CanForce]
 
 	Agent    control.Settings
-	AgentErr error         // why Agent is incomplete
-	Input    config.Input  // of the agent's settings
-	StateDir host.StateDir // of the agent
-	Logind   Logind        // nil: that of this host
+	AgentErr error        // why Agent is incomplete
+	Input    config.Input // of the agent's settings
+	StateDir statedir.Dir // of the agent
+	Logind   Logind       // nil: that of this host
 
 	Warn   func(text string)
 	Report func(text string) // the progress of the agent

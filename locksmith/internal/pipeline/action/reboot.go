@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/blockers"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/operator/plan"
@@ -46,7 +46,7 @@ type Logind interface {
 type hostLogind struct{}
 
 func (hostLogind) Inhibitors(ctx context.Context) reason.List {
-	return host.Inhibitors(ctx, bus.RebootTimeout)
+	return blockers.Inhibitors(ctx, bus.RebootTimeout)
 }
 
 func (hostLogind) Reboot(ctx context.Context) error {

@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/presence"
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/filelock"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
@@ -58,7 +58,7 @@ func (c *Config) tryLockMachine() (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := host.TryLock(file); err != nil {
+	if err := filelock.Try(file); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock %s: %w", file.Name(), err), file.Close())
 	}
 	return file, nil

@@ -13,13 +13,13 @@ import (
 
 	rpmversion "github.com/knqyf263/go-rpm-version"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 )
 
 // RPM does not remember an interrupted transaction. The file beforeFile does, with the packages from before it.
 const (
-	dnfState   host.StateDir = "/var/lib/locksmith-dnf-upgrade"
-	beforeFile string        = "before"
+	dnfState   statedir.Dir = "/var/lib/locksmith-dnf-upgrade"
+	beforeFile string       = "before"
 )
 
 // dnf is the manager of Fedora and its derivatives.

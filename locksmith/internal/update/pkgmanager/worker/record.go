@@ -10,7 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/filelock"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 )
 
@@ -39,7 +40,7 @@ func (e goneError) Error() string { return string(e) }
 
 func loadRecord(id string) (record, error) {
 	var r record
-	if _, err := host.StateDir(recordDir).ReadJSON(recordFile, &r); err != nil || r.ID != id {
+	if _, err := statedir.Dir(recordDir).ReadJSON(recordFile, &r); err != nil || r.ID != id {
 		return record{}, goneError("the recorded versions are no longer in " + cacheDir)
 	}
 	return r, nil
@@ -47,7 +48,7 @@ func loadRecord(id string) (record, error) {
 
 // removeRecord first removes the file that makes a record valid, in case it is killed halfway.
 func removeRecord() error {
-	if err := os.RemoveAll(host.StateDir(recordDir).Path(recordFile)); err != nil {
+	if err := os.RemoveAll(statedir.Dir(recordDir).Path(recordFile)); err != nil {
 		return err
 	}
 	return os.RemoveAll(recordDir)
@@ -64,7 +65,7 @@ func (w *worker) exclusively(ctx context.Context, step func(context.Context) err
 	}
 	defer lock.Close()
 	err = w.runner.await(ctx, func() string {
-		if errors.Is(host.TryLock(lock), syscall.EWOULDBLOCK) {
+		if errors.Is(filelock.Try(lock), syscall.EWOULDBLOCK) {
 			return lock.Name()
 		}
 		return w.runner.busyLock()
@@ -119,7 +120,7 @@ func (w *worker) record(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return host.StateDir(recordDir).Write(recordFile, string(text))
+	return statedir.Dir(recordDir).Write(recordFile, string(text))
 }
 
 // resolveRecord returns the recorded packages that the machine still needs. It returns none if a repair must come first.

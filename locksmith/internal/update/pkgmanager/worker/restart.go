@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/update/pkgmanager"
 )
@@ -18,8 +18,8 @@ import (
 var needrestartConfig string
 
 const (
-	runDir     host.StateDir = pkgmanager.RunDir
-	configFile               = "needrestart.conf"
+	runDir     statedir.Dir = pkgmanager.RunDir
+	configFile              = "needrestart.conf"
 )
 
 // restartServices makes services run the new code, so that the health checks judge it.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
+	"github.com/coordd/coordd/locksmith/internal/host/filelock"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
@@ -27,7 +27,7 @@ const (
 // runner runs the programs of a package manager. Unlike package command, it leaves alone the daemons that they start.
 type runner struct {
 	log         io.Writer
-	locks       []string      // for [host.BusyPackageLock]
+	locks       []string      // for [filelock.BusyPackageLock]
 	lockTimeout time.Duration // 0: none
 }
 
@@ -119,7 +119,7 @@ func (r *runner) whenUnlocked(ctx context.Context, run func() error) error {
 	}
 }
 
-func (r *runner) busyLock() string { return host.BusyPackageLock(r.locks) }
+func (r *runner) busyLock() string { return filelock.BusyPackageLock(r.locks) }
 
 // await waits until busyLock returns "". It fails during a shutdown: a program that has begun runs to its end, but none begins.
 func (r *runner) await(ctx context.Context, busyLock func() string) error {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host"
+	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
@@ -18,8 +18,8 @@ import (
 // The agent judges the daemons after its reboot and its hooks. A unit that is started by hand has neither, and judges them at once.
 
 const (
-	stateDir    host.StateDir = "/var/lib/locksmith-upgrade"
-	daemonsFile string        = "daemons.json" // the daemons.List of a run that has not passed
+	stateDir    statedir.Dir = "/var/lib/locksmith-upgrade"
+	daemonsFile string       = "daemons.json" // the daemons.List of a run that has not passed
 
 	judgePoll    = 500 * time.Millisecond
 	judgeTimeout = 30 * time.Second // for a daemon that systemd starts again, as after the restart of its database
