@@ -73,7 +73,7 @@ func (c *Candidate) lead(inSession, turn context.Context, s *store, leadership *
 	return nil
 }
 
-// begin begins the term. If this machine is why it cannot, the error is marked by [unit.AsFailure].
+// begin begins the term. If this machine is why it cannot, the error is a failure: see [unit.AsFailure].
 func (l *leader) begin(ctx context.Context, hold *recipes.Hold) (err error) {
 	if err = l.CheckFit(ctx, unit.LeaderTemplate); err == nil {
 		l.term, err = l.BeginTerm(ctx, hold, l.TTL, "COORDD_LOCK="+l.Name, "XDG_SESSION_DESKTOP="+l.auditor().SessionLabel())

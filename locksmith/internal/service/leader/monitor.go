@@ -45,7 +45,7 @@ type monitor struct {
 	failedChecks int
 }
 
-// judge returns an error from [unit.AsFailure] if the machine must hand over. hasSucceeded says that the last run of the service has ended well.
+// judge returns a failure if the machine must hand over. hasSucceeded says that the last run of the service has ended well.
 func (m *monitor) judge(ctx context.Context, s *unit.Set, hasSucceeded bool, now time.Time) error {
 	main := s.Main
 	state := main.State()
