@@ -15,8 +15,8 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
+// The names of the holders' units, without the @.
 const (
-	// LeaderTemplate and TimerTemplate name the units of the holders, without the @.
 	LeaderTemplate = standby.LeaderFile
 	TimerTemplate  = standby.JobFile
 )
