@@ -29,7 +29,7 @@ var notAsked = map[string]string{
 var routeFiles = []string{
 	"../../coordd/internal/api/httpapi/testdata/routes.txt",
 	"../../coordd/internal/api/httpapi/testdata/routes_v2.txt",
-	"../../locksmith/internal/operator/webapi/testdata/routes.txt",
+	"../../locksmith/operator/webapi/testdata/routes.txt",
 }
 
 // TestEveryMethodHasARow fails for a new gRPC method until the table says who may call it.

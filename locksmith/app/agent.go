@@ -7,8 +7,8 @@ import (
 	"io"
 	"log/slog"
 
-	"github.com/coordd/coordd/locksmith/internal/config"
-	"github.com/coordd/coordd/locksmith/internal/daemon"
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/daemon"
 )
 
 // Agent is the reboot agent of this machine, with the sources of its settings.

@@ -6,7 +6,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/operator/webapi"
+	"github.com/coordd/coordd/locksmith/operator/webapi"
 )
 
 // HandlerConfig has the fields of coordd.Reboots, which describes them.

@@ -7,10 +7,10 @@ import (
 	"io"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/operator/plan"
-	"github.com/coordd/coordd/locksmith/internal/operator/render"
-	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/render"
+	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
 )

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/coordd/coordd/locksmith/internal/operator/render"
-	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/quorum"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/render"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/coordd/coordd/locksmith/internal/operator/render"
+	"github.com/coordd/coordd/locksmith/operator/render"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

@@ -7,15 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/daemon/control"
+	"github.com/coordd/coordd/locksmith/action"
+	"github.com/coordd/coordd/locksmith/internal/control"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
-	"github.com/coordd/coordd/locksmith/internal/pipeline/action"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

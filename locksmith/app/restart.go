@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/action"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
-	"github.com/coordd/coordd/locksmith/internal/pipeline/action"
-	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
-	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/restart"
+	"github.com/coordd/coordd/locksmith/shell"
 )
 
 // ErrNoSlot says that a restart got no slot in time. Nothing was restarted.

@@ -7,10 +7,10 @@ import (
 	"io"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/operator/render"
-	"github.com/coordd/coordd/locksmith/internal/operator/report"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/render"
+	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/recipes/human"
 )
 

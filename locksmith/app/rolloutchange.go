@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/coordd/coordd/locksmith/internal/operator"
-	"github.com/coordd/coordd/locksmith/internal/operator/render"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
-	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator"
+	"github.com/coordd/coordd/locksmith/operator/render"
+	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/shell"
 )
 
 // Pause lets no further machine begin.

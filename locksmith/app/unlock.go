@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/coordd/coordd/locksmith/internal/operator"
-	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator"
+	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/coordd/coordd/locksmith/fleetlock"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
-	"github.com/coordd/coordd/locksmith/internal/pipeline/restart"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/restart"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )

@@ -3,8 +3,8 @@ package overview
 import (
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/operator/plan"
-	"github.com/coordd/coordd/locksmith/internal/operator/report"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

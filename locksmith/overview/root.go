@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/operator/report"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/operator/report"
 )
 
 // rootsOf returns the root of each problem of a rollout. Machines that have no finding of their own share a root if they give the

@@ -3,7 +3,7 @@ package slots
 import (
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/shell"
+	"github.com/coordd/coordd/locksmith/shell"
 )
 
 // A machine that was retired or switched off looks like one that has crashed, so others wait for it until an operator forgets it.

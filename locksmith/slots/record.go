@@ -14,8 +14,8 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/setting"
+	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/recipes/input"
 )
 

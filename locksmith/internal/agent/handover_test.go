@@ -13,14 +13,14 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/agent/trigger"
-	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/standby/standbytest"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // leader is a world whose machine leads a service, and wants a reboot.

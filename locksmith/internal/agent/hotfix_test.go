@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 const untilSaturday = 72 * time.Hour

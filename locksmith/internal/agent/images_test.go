@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/triggers"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 

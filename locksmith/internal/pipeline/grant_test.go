@@ -15,13 +15,14 @@ import (
 func TestOnlyPipelineGrants(t *testing.T) {
 	grant := regexp.MustCompile(`\.(Acquire\(\w+, [^\d]|(AcquireAs|AcquireInTurn|FailWithoutSlot|VerifyWithoutSlot|Redo)\()|[sS]lot(\(\))?\.Regain\(`)
 	var callers []string
-	for _, pattern := range []string{"../*/*.go", "../*/*/*.go", "../../app/*.go", "../../fleetlock/*.go", "../../../cmd/locksmith*/*.go"} {
+	for _, pattern := range []string{"../*/*.go", "../*/*/*.go", "../../*/*.go", "../../operator/*/*.go", "../../../cmd/locksmith*/*.go"} {
 		files, err := filepath.Glob(pattern)
 		testenv.Must(t, err)
 		for _, file := range files {
 			source, err := os.ReadFile(file)
 			testenv.Must(t, err)
-			if !strings.HasSuffix(file, "_test.go") && grant.Match(source) {
+			isExempt := strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "../../slots/")
+			if !isExempt && grant.Match(source) {
 				callers = append(callers, file)
 			}
 		}

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // A machine is ahead if it has recorded a newer version of a package than its canaries have run. It then waits without a slot,

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // PendingUpdate is an update whose rollout has begun, and which the machine has yet to install.

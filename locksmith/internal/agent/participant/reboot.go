@@ -10,8 +10,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // A rollout is a trigger that requests one reboot for each attempt. So it needs none of the guards against requests that repeat.

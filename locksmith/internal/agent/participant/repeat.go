@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/update"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // A canary repeats its update for a later machine that is ahead. It first searches: it records its versions again, and stays done

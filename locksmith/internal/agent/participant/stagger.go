@@ -6,7 +6,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // The machines of a large rollout join the queue one after another: see [rollout.Assignment.JoinDelay].

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/host/statedir"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // task is the machine's part in a rollout.

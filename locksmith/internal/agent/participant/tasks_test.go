@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // TestReasonStaysText: somebody has written the record without locksmithctl.

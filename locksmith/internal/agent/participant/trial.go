@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // A machine whose update is done stays on trial until its rollout is over, because other machines have yet to install the same

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/coordd/coordd/locksmith/internal/rollout"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // A change of a rollout reaches all machines of the group in the same moment. Thousands must not all read it then. So a machine

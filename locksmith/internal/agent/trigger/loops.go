@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
-	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/participant"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/rollout"
 	"github.com/coordd/coordd/locksmith/internal/update"
+	"github.com/coordd/coordd/locksmith/rollout"
 )
 
 // An update fails if its unit fails, if the machine is not healthy in time, or if somebody removes its packages before the

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/fetch"
-	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/line"
 )
 

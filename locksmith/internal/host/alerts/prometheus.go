@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/fetch"
-	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/recipes/input"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/host/alerts"
 	"github.com/coordd/coordd/locksmith/internal/host/blockers"
 	"github.com/coordd/coordd/locksmith/internal/host/hosttest"

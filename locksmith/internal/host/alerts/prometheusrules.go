@@ -9,8 +9,8 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/fetch"
-	"github.com/coordd/coordd/locksmith/internal/config"
 )
 
 // The series ALERTS can be empty while an alert fires: Prometheus writes it only from the third evaluation after its start, and a

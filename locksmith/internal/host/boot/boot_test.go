@@ -9,7 +9,7 @@ import (
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
-	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
 	"github.com/coordd/coordd/locksmith/internal/host/hosttest"
 	"github.com/coordd/coordd/locksmith/internal/host/statedir"

@@ -18,8 +18,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/fetch"
-	"github.com/coordd/coordd/locksmith/internal/config"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/host/kubernetes"
 	"github.com/coordd/coordd/locksmith/internal/host/probe"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/config"
 )
 
 // serve starts a server whose paths behave differently.

@@ -11,7 +11,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"

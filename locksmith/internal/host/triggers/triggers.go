@@ -11,7 +11,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/boot"
 	"github.com/coordd/coordd/locksmith/internal/host/command"

@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/config"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/host/boot"
 	"github.com/coordd/coordd/locksmith/internal/host/hosttest"
 )

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/shell"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/shell"
 )
 
 // Explain says what is wrong with a failing daemon of a list, and what an operator can do.

@@ -1,0 +1,71 @@
+package operator
+
+import (
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Held is a new hold.
+type Held struct {
+	slots.MachineHold
+	Remarks
+}
+
+// Hold gives a machine no slot for some time. For name, force and the errors, see [plan.FindMachine].
+func (a *Actions) Hold(ctx context.Context, name string, length time.Duration, reason string, force bool) (*Held, error) {
+	now := time.Now().UTC()
+	m, err := plan.FindMachine(ctx, a.Group, name, force, now)
+	if err != nil {
+		return nil, err
+	}
+	hold := slots.MachineHold{ID: m.ID, Hostname: m.Hostname, By: a.By, Reason: reason, Since: now, Until: now.Add(length)}
+	if err := a.Group.PutOnHold(ctx, hold); err != nil {
+		return nil, err
+	}
+	result := &Held{MachineHold: hold}
+	fleet, err := a.Group.Snapshot(ctx) // the machine may have got a slot just before the hold
+	if err != nil {
+		result.Warnings = []string{"cannot tell whether it holds a slot: " + err.Error()}
+		return result, nil
+	}
+	result.Warnings = holdWarnings(fleet, a.Group.Name(), &hold)
+	return result, nil
+}
+
+func holdWarnings(s *slots.Snapshot, group string, h *slots.MachineHold) (warnings []string) {
+	machines := plan.Of(s, group, h.Since).Machines
+	for _, m := range machines {
+		if m.ID != h.ID {
+			continue
+		}
+		if !m.Identity().Is(machine.Identity{ID: h.ID, Hostname: h.Hostname}) {
+			warnings = append(warnings, m.Name()+" has the same machine id, so it is on hold too")
+		}
+		if m.Holder != nil && m.Holder.Home != "" {
+			warnings = append(warnings, m.Name()+" holds a slot for a restart, and keeps it")
+		} else if m.Holder != nil {
+			warnings = append(warnings, m.Name()+" holds a slot ("+string(m.Phase)+"): only an agent that has not asked for the reboot yet gives it up")
+		}
+		if hasLaterStage(machines, m.Stage) {
+			warnings = append(warnings, "later stages wait for "+m.Name()+" while it needs a reboot")
+		}
+	}
+	if old := s.Groups[group].OutdatedAgents(); len(old) > 0 {
+		warnings = append(warnings, plan.OutdatedWarning(old))
+	}
+	return warnings
+}
+
+// Unhold ends the hold of a machine, and returns that hold. For name and the errors, see [plan.FindHeld].
+func (a *Actions) Unhold(ctx context.Context, name string) (*slots.MachineHold, error) {
+	now := time.Now().UTC()
+	m, err := plan.FindHeld(ctx, a.Group, name, now)
+	if err != nil {
+		return nil, err
+	}
+	return a.Group.Unhold(ctx, m.ID, a.By, now)
+}

@@ -1,0 +1,249 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// findings are the facts about one group at one moment. Add the rollouts first: their machines are told about with them.
+type findings struct {
+	group  string
+	now    time.Time
+	facts  []fact
+	scopes map[string]bool // that last
+
+	inRollout machine.Index[bool]      // a rollout watches their reboots
+	lastIn    machine.Index[time.Time] // when one last did; it outlasts the round
+}
+
+// leaveTime is how long an agent may take to notice that a rollout no longer asks anything of it.
+const leaveTime = time.Minute
+
+func newFindings(group string, now time.Time, lastIn machine.Index[time.Time]) *findings {
+	return &findings{group: group, now: now, scopes: map[string]bool{}, inRollout: machine.Index[bool]{}, lastIn: lastIn}
+}
+
+func (f *findings) add(scope, name string, e *Event) {
+	f.scopes[scope], f.facts = true, append(f.facts, fact{scope, name, e})
+}
+
+func (f *findings) event(kind Kind, rollout, summary string, problems ...report.Problem) *Event {
+	e := &Event{Kind: kind, Group: f.group, Rollout: rollout, Summary: summary}
+	e.add(problems)
+	return e
+}
+
+// machineScope returns the scope of a problem outside of rollouts. That of a missing machine lasts until it responds, and that
+// of the others until it needs no reboot: a drain that fails every five minutes is told once.
+func machineScope(kind report.Kind, id, hostname string) string {
+	if kind == report.KindMissing {
+		return digest("missing", id, strings.ToLower(hostname))
+	}
+	return digest("reboot", id, strings.ToLower(hostname))
+}
+
+// addPlan adds the machines that need a person, and the circuit breaker.
+func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
+	for i := range p.Machines {
+		m := &p.Machines[i]
+		if m.IsGuestOf(f.group) { // a restart is told in its machine's group
+			continue
+		}
+		if m.IsAbsent() {
+			f.scopes[machineScope(report.KindMissing, m.ID, m.Hostname)] = true
+		}
+		if m.Wanted != "" || m.Holder != nil || m.Undecided || m.Unhealthy {
+			f.scopes[machineScope(report.KindFailed, m.ID, m.Hostname)] = true
+		}
+		isLeaving := m.Standing == plan.Kept && f.now.Sub(f.lastIn.Get(m.Identity())) < leaveTime
+		for _, problem := range report.Diagnose(f.group, m, stuckAfter, f.now) {
+			if problem.IsUrgent() && !isLeaving {
+				f.addProblem(&problem)
+			}
+		}
+	}
+	if pause := p.Standing.Pause; pause != nil && pause.IsBreaker() {
+		problem := report.DiagnosePause(f.group, pause)
+		f.add(digest("breaker", pause.Since.UTC().String()), "open", f.event(breakerOpen, "", "too many returns have failed in a row", problem))
+	}
+}
+
+// nameOf returns the name of the fact that a machine has a problem.
+func nameOf(p *report.Problem) string { return string(p.Kind) + p.Step }
+
+func (f *findings) addProblem(p *report.Problem) {
+	if !f.inRollout.Get(p.Identity()) {
+		f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(p), f.event(machineKind(p.Kind), "", "", *p))
+	}
+}
+
+// addHistory adds the failures after a revision, which may have ended between two rounds. It returns the revision of the last.
+func (f *findings) addHistory(events []slots.Event, after int64) (last int64) {
+	for _, e := range events {
+		p := &report.Problem{Kind: report.KindFailed, ID: e.ID, Hostname: e.Hostname, Since: e.Time}
+		switch {
+		case e.Revision <= after:
+			continue
+		case e.Kind == slots.Failed && e.StayedUp:
+			p.Because(reason.StayedUp, "it has not rebooted: "+e.Reason)
+		case e.Kind == slots.Failed && e.Updated: // the reason says so
+			p.Because(reason.Other, e.Reason)
+		case e.Kind == slots.Failed:
+			p.Because(reason.Unhealthy, e.Reason)
+		case e.Kind == slots.Ended:
+			p.Kind = report.KindStuck
+			p.Because(reason.SlotLost, "the policy "+e.By+" has released its slot: "+e.Reason)
+		default:
+			continue
+		}
+		f.addProblem(p)
+		last = e.Revision
+	}
+	return last
+}
+
+// Names of the facts about a rollout as a whole.
+const (
+	started = "started"
+	over    = "over"
+)
+
+// maxAge is how long after its end a rollout is still news to a group that has heard nothing of it.
+const maxAge = 24 * time.Hour
+
+func rolloutScope(id string) string { return digest("rollout", id) }
+
+// addRollout adds the start of a rollout, the problems of its machines, and its outcome. Unless isSettled, it is too early to
+// say that the rollout has failed or is stuck.
+func (f *findings) addRollout(r *report.Report, l *ledger, isSettled bool) {
+	scope := rolloutScope(r.ID)
+	wasTold := len(l.Told[scope]) > 0
+	if r.State.IsOver() && !wasTold && f.now.Sub(r.Ended) > maxAge && !r.AwaitsCancel(f.now) {
+		f.add(scope, over, nil)
+		return
+	}
+	if hasBegun := !f.now.Before(r.Begins) && (r.Canceled == nil || !r.Canceled.At.Before(r.Begins)); hasBegun {
+		f.add(scope, started, f.event(rolloutStarted, r.ID, purpose(&r.Rollout)))
+	}
+	news := f.addTargets(r, l)
+	outcome := f.event(outcomeKind(r.State), r.ID, result(r), r.Problems...)
+	switch {
+	case r.State.IsOver():
+		f.add(scope, over, outcome)
+	case isOnlyPaused(r): // a person has decided that, or breakerOpen tells of it
+	case r.State.IsOutcome():
+		outcome.Repeats = f.announceHalt(r, l, news)
+		if isSettled {
+			f.add(haltScope(r.ID), string(r.State), outcome)
+		}
+	}
+}
+
+// haltScope returns the scope that lasts while a rollout has failed or is stuck.
+func haltScope(id string) string { return digest("halt", id) }
+
+// announceHalt lets the new events of machines say that their rollout has stopped, unless the rollout has further problems.
+// It reports whether such events tell of the halt, in this round or an earlier one.
+func (f *findings) announceHalt(r *report.Report, l *ledger, news []*Event) bool {
+	scope := haltScope(r.ID)
+	causes := 0
+	for _, p := range r.Problems {
+		if p.Kind != report.KindPaused { // as in isOnlyPaused
+			causes++
+		}
+	}
+	name := fmt.Sprintf("announced %s %d", r.State, causes)
+	f.scopes[scope] = true
+	if len(news) == 0 || len(news) < causes {
+		return l.hasTold(scope, name)
+	}
+	for _, e := range news {
+		e.Summary = "the rollout cannot go on without you: " + result(r)
+	}
+	f.add(scope, name, nil)
+	return true
+}
+
+// dropRepeats leaves out the events that would tell people nothing new. Their facts still count as told.
+func (f *findings) dropRepeats() {
+	for i, fact := range f.facts {
+		if fact.event != nil && fact.event.Repeats {
+			f.facts[i].event = nil
+		}
+	}
+}
+
+// isOnlyPaused reports whether nothing but pauses outside a rollout makes it stuck.
+func isOnlyPaused(r *report.Report) bool {
+	isOther := func(p report.Problem) bool { return p.Kind != report.KindPaused }
+	return r.State == report.Stuck && len(r.Problems) > 0 && !slices.ContainsFunc(r.Problems, isOther)
+}
+
+// addTargets adds each problem of a machine once for each attempt. It returns the events that the ledger does not know yet.
+func (f *findings) addTargets(r *report.Report, l *ledger) (news []*Event) {
+	attempts := machine.Index[int]{}
+	for _, m := range r.Targets {
+		attempts.Set(m.Identity(), m.Attempt)
+		if r.Unit == "" && !r.State.IsOver() && m.State != rollout.Done && m.State != report.Skipped {
+			f.inRollout.Set(m.Identity(), true)
+			f.lastIn.Set(m.Identity(), f.now)
+		}
+	}
+	for _, p := range r.Problems {
+		if attempt := attempts.Get(p.Identity()); attempt > 0 {
+			name := digest(p.ID, strings.ToLower(p.Hostname), nameOf(&p), fmt.Sprint(attempt))
+			e := f.event(machineKind(p.Kind), r.ID, "", p)
+			f.add(rolloutScope(r.ID), name, e)
+			f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(&p), nil)
+			if !l.hasTold(rolloutScope(r.ID), name) {
+				news = append(news, e)
+			}
+		}
+	}
+	return news
+}
+
+// purpose returns a text such as "reboot of 50 machines, by ann@laptop: kernel 6.12".
+func purpose(r *rollout.Rollout) string {
+	text := r.Action() + " of "
+	if r.Unit != "" {
+		text = r.Action() + " on "
+	}
+	if r.Machines == 1 {
+		text += "1 machine"
+	} else {
+		text += fmt.Sprintf("%d machines", r.Machines)
+	}
+	return report.Decided(text, &rollout.Decision{By: r.By, Reason: r.Reason})
+}
+
+const maxUntriedNames = 5
+
+// result returns a text such as "47 of 50 done, 3 stuck (kernel 6.12)".
+func result(r *report.Report) string {
+	text := fmt.Sprintf("%s (%s)", r.Summary, cmp.Or(r.Reason, r.Action()))
+	if untried := r.Untried(); len(untried) > 0 {
+		text += "; no canary has run some of the packages on " + line.Few(untried, ", ", maxUntriedNames)
+	}
+	for _, leftover := range r.Leftovers() {
+		text += "; " + leftover
+	}
+	switch {
+	case r.Canceled != nil:
+		return text + "; " + report.Decided("canceled", r.Canceled)
+	case r.State == report.Canceled:
+		return text + "; " + r.Rollout.Ended(r.Now)
+	}
+	return text
+}

@@ -1,0 +1,102 @@
+package notify
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/operator/report"
+)
+
+// ledger is what a group has been told, or is about to be.
+type ledger struct {
+	Outbox []Event `json:"outbox,omitempty"` // oldest first; the first may have been sent
+	// Told has the names of the facts that have become events, by scope.
+	Told map[string][]string `json:"told,omitempty"`
+	// History is the revision up to which the failures in the history have been considered.
+	History int64 `json:"history,omitempty"`
+	// NotBefore is the end of a Retry-After of the webhook, which the next notifier must obey too.
+	NotBefore time.Time `json:"not_before,omitzero"`
+
+	modified int64 // mod revision of the key; 0: there is none
+}
+
+// fact is something that people are told once for as long as its scope lasts.
+type fact struct {
+	scope, name string
+	event       *Event // nil: another fact tells it
+}
+
+// digest returns a short name for some texts. A ledger may have thousands.
+func digest(parts ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
+	return hex.EncodeToString(sum[:8])
+}
+
+const (
+	maxSingle = 3   // events of one kind about machines in one round; more become one
+	crowded   = 5   // events in the outbox from which on further machines join one that waits
+	maxOutbox = 100 // beyond that, the oldest events that wait are dropped
+)
+
+func (l *ledger) hasTold(scope, name string) bool { return slices.Contains(l.Told[scope], name) }
+
+// update makes events of the new facts, and forgets the scopes that have ended. It returns how many events it has dropped.
+func (l *ledger) update(found *findings, now time.Time) (dropped int) {
+	maps.DeleteFunc(l.Told, func(scope string, _ []string) bool { return !found.scopes[scope] })
+	if l.Told == nil {
+		l.Told = map[string][]string{}
+	}
+	var events []*Event
+	count := map[topic]int{}
+	for _, f := range found.facts {
+		if l.hasTold(f.scope, f.name) {
+			continue
+		}
+		l.Told[f.scope] = append(l.Told[f.scope], f.name)
+		if f.event != nil {
+			events = append(events, f.event)
+			count[f.event.topic()]++
+		}
+	}
+	frozen := min(len(l.Outbox), 1) // a repeated event must not differ
+	for _, e := range events {
+		areMany := count[e.topic()] > maxSingle || len(l.Outbox) >= crowded
+		if e.Kind.isOfMachine() && join(l.Outbox[frozen:], e, areMany) {
+			continue
+		}
+		e.ID, e.Time = digest(rand.Text()), now.UTC()
+		l.Outbox = append(l.Outbox, *e)
+	}
+	dropped = max(0, len(l.Outbox)-maxOutbox)
+	l.Outbox = slices.Delete(l.Outbox, frozen, frozen+dropped)
+	return dropped
+}
+
+// topic is what events about machines must have in common to become one.
+type topic struct {
+	kind    Kind
+	rollout string
+}
+
+func (e *Event) topic() topic { return topic{e.Kind, e.Rollout} }
+
+// join adds the machines of e to the newest event with its topic and, unless anyCause is set, with its cause. It reports whether
+// there is such an event.
+func join(waiting []Event, e *Event, anyCause bool) bool {
+	hasCause := func(p report.Problem) bool { return p.Why == e.Problems[0].Why }
+	for i := range slices.Backward(waiting) {
+		if waiting[i].topic() == e.topic() && (anyCause || slices.ContainsFunc(waiting[i].Problems, hasCause)) {
+			waiting[i].add(e.Problems)
+			waiting[i].Summary = cmp.Or(e.Summary, waiting[i].Summary)
+			waiting[i].ID = digest(rand.Text()) // it may have been sent past a refused event
+			return true
+		}
+	}
+	return false
+}

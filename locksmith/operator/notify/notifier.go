@@ -1,0 +1,254 @@
+package notify
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/store/election"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+const (
+	standbyInterval = 10 * time.Second
+	// Between two rounds, a notifier rests restFactor times as long as the last has read, within these bounds.
+	minRest, maxRest = 3 * time.Second, 30 * time.Second
+	restFactor       = 10
+	storeTimeout     = 20 * time.Second // of the reads and the write for one group
+	historyEvents    = 200              // that a round searches for failures
+
+	maxFailures = 3 // rounds in a row; then another agent may try
+	// A notifier sends a burst of events at once, and then one for each sendInterval. Meanwhile machines join those that wait.
+	burst, sendInterval = 20, 30 * time.Second
+)
+
+// Config describes a notifier.
+type Config struct {
+	Settings *config.Notify
+	Client   *clientv3.Client
+	Prefix   string // of the slots
+	Group    string // of the machine
+	Name     string // of the machine, for operators
+	Log      *slog.Logger
+	IsCutOff func() bool // see [election.Config]
+}
+
+// Notifier sends the events of a group while it is elected. Only one goroutine may use it.
+type Notifier struct {
+	Config
+	now func() time.Time
+
+	candidate *election.Candidate
+	live      *report.Live   // while this agent is elected
+	reader    *report.Reader // of live, in this round
+
+	halted    map[string]bool          // the rollouts that had failed or were stuck in the last round, by ID
+	lastIn    machine.Index[time.Time] // see findings
+	accepted  map[string]string        // ID of the last event that the webhook has accepted, by group: the ledger may not know that
+	refusals  map[string]int           // how often the webhook has refused the events that wait, by ID
+	notBefore time.Time                // the end of the last Retry-After
+	busyUntil time.Time                // when the events so far would have been sent without a burst
+	failures  int                      // rounds in a row
+	warned    map[string]string        // the last error by the message of its warning
+}
+
+// New returns a notifier that is not elected.
+func New(c Config) *Notifier {
+	commit := func(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
+		return txn(ctx, c.Client, nil, ops...)
+	}
+	return &Notifier{
+		Config: c, now: time.Now, lastIn: machine.Index[time.Time]{}, accepted: map[string]string{}, warned: map[string]string{},
+		candidate: election.New(election.Config{
+			Client: c.Client, Txn: commit, Key: c.notifierKey(c.Group), Name: c.Name, Peers: slots.StatusPrefix(c.Prefix, c.Group), IsCutOff: c.IsCutOff,
+		}),
+		live: report.NewReader(c.Client, c.Prefix).Live(),
+	}
+}
+
+// Run works until ctx ends.
+func (n *Notifier) Run(ctx context.Context) {
+	defer n.candidate.Stop()
+	defer n.resign()
+	for {
+		rest, err := n.round(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		n.warn("cannot send notifications; trying again", err)
+		if !retry.Sleep(ctx, rest) {
+			return
+		}
+	}
+}
+
+// warn logs a lasting error only once; nil ends it.
+func (n *Notifier) warn(message string, err error) {
+	text := ""
+	if err != nil {
+		text = err.Error()
+	}
+	if text != "" && text != n.warned[message] {
+		n.Log.Warn(message, "error", err)
+	}
+	n.warned[message] = text
+}
+
+// round does what is due, and returns the time until the next round.
+func (n *Notifier) round(ctx context.Context) (rest time.Duration, err error) {
+	isFirst, err := n.campaign(ctx)
+	if err != nil || !n.candidate.IsElected() {
+		return standbyInterval, err
+	}
+	began := time.Now()
+	ledgers, err := n.review(ctx, isFirst)
+	rest = min(max(minRest, restFactor*time.Since(began)), maxRest)
+	err = errors.Join(err, n.deliverAll(ctx, ledgers))
+	if err == nil {
+		n.failures = 0
+	} else if n.failures++; n.failures >= maxFailures {
+		n.resign()
+		return 2 * standbyInterval, err
+	}
+	return rest, err
+}
+
+// review brings the ledgers of the notifier's groups up to date. It returns those that it has saved, also with an error.
+func (n *Notifier) review(ctx context.Context, isFirst bool) (saved map[string]*ledger, err error) {
+	short, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	rollouts, err := n.reader.Store().List(short, "")
+	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil, err
+	}
+	n.warn("cannot tell about rollouts", err)
+	groups := []string{n.Group}
+	fleet, err := n.reader.Fleet(short)
+	if err == nil && isFirst {
+		groups, err = n.withOrphans(short, fleet)
+	}
+	if err != nil {
+		return nil, err
+	}
+	n.lastIn.DeleteFunc(func(at time.Time) bool { return n.now().Sub(at) >= leaveTime })
+	r := &reviewer{Notifier: n, fleet: fleet, rollouts: rollouts, wasHalted: n.halted}
+	n.halted, saved = map[string]bool{}, map[string]*ledger{}
+	for _, group := range groups {
+		l, failed := r.review(ctx, group)
+		if err = errors.Join(err, failed); failed == nil {
+			saved[group] = l
+		}
+	}
+	return saved, err
+}
+
+// withOrphans returns the notifier's group, and those that have no notifier and no agent that could be one.
+func (n *Notifier) withOrphans(ctx context.Context, fleet *slots.Snapshot) ([]string, error) {
+	elected, err := n.notifiers(ctx, n.reader.Client())
+	groups := []string{n.Group}
+	for name, g := range fleet.Groups {
+		if name != n.Group && elected[n.notifierKey(name)] == nil && !slices.ContainsFunc(g.Agents, func(a slots.Status) bool { return a.Notifies }) {
+			groups = append(groups, name)
+		}
+	}
+	return groups, err
+}
+
+// reviewer has what one round has read for all groups.
+type reviewer struct {
+	*Notifier
+	fleet     *slots.Snapshot
+	rollouts  []*rollout.Rollout
+	wasHalted map[string]bool
+}
+
+// review adds the new events of a group to its ledger.
+func (r *reviewer) review(ctx context.Context, group string) (*ledger, error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	l, err := r.load(ctx, r.reader.Client(), group)
+	if err != nil {
+		return nil, err
+	}
+	before, found := l.encode(), newFindings(group, r.now(), r.lastIn)
+	if err := r.addRollouts(ctx, found, l); err != nil {
+		return nil, err
+	}
+	found.addPlan(plan.Of(r.fleet, group, found.now), r.Settings.StuckAfter)
+	if err := r.addHistory(ctx, found, l); err != nil {
+		return nil, err
+	}
+	if r.Settings.Format != config.FormatJSON {
+		found.dropRepeats()
+	}
+	if dropped := l.update(found, found.now); dropped > 0 {
+		r.Log.Warn("too many notifications wait; dropping the oldest", "other_group", group, "dropped", dropped)
+	}
+	if l.encode() == before {
+		return l, nil
+	}
+	return l, r.save(ctx, group, l)
+}
+
+func (r *reviewer) addRollouts(ctx context.Context, found *findings, l *ledger) error {
+	for _, record := range r.rollouts {
+		if record.Group != found.group {
+			continue
+		}
+		scope := rolloutScope(record.ID)
+		if found.scopes[scope] = true; l.hasTold(scope, over) && !record.IsActive(found.now) {
+			l.Told[scope] = []string{started, over} // the others are of no use now
+			continue
+		}
+		status, err := r.reader.ReadWith(ctx, record, r.fleet, found.now)
+		if _, isDamaged := errors.AsType[*slots.DamagedError](err); isDamaged || errors.Is(err, rollout.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if l.hasTold(scope, over) && !status.State.IsOver() { // a retry has revived it
+			l.Told[scope] = []string{started}
+		}
+		// Agents need a moment after a retry. So two rounds must agree, and the second must have all news.
+		r.halted[record.ID] = status.State.IsOutcome()
+		if r.halted[record.ID] && !r.wasHalted[record.ID] {
+			r.live.Expire()
+		}
+		found.addRollout(status, l, r.wasHalted[record.ID])
+	}
+	return nil
+}
+
+func (r *reviewer) addHistory(ctx context.Context, found *findings, l *ledger) error {
+	g, err := slots.NewGroup(r.reader.Client(), r.Prefix, found.group)
+	if err != nil || unitname.IsGroup(found.group) { // a stray key; or failed restarts, which keep their slots
+		return nil
+	}
+	events, err := g.History(ctx, historyEvents)
+	if _, isDamaged := errors.AsType[*slots.DamagedError](err); err != nil && !isDamaged {
+		return err
+	}
+	after := l.History
+	if after == 0 { // what happened before anybody listened is no news
+		after = r.candidate.Revision()
+	}
+	events = slices.DeleteFunc(events, func(e slots.Event) bool { return e.Revision > r.fleet.Revision }) // the next plan has them
+	if last := found.addHistory(events, after); last != 0 || l.History == 0 && len(events) > 0 {
+		l.History = max(last, after)
+	}
+	return nil
+}

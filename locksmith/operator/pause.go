@@ -1,0 +1,60 @@
+package operator
+
+import (
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Paused is a new pause of a group or of the cluster.
+type Paused struct {
+	slots.Pause
+	report.Caveats
+}
+
+// Pause stops the grants of the group, or of the cluster. It reads the fleet only afterwards, so as not to delay the pause.
+func (a *Actions) Pause(ctx context.Context, cluster bool, reason string) (*Paused, error) {
+	pause := slots.Pause{By: a.By, Reason: reason, Since: time.Now().UTC()}
+	if err := a.scope(cluster).Pause(ctx, pause); err != nil {
+		return nil, err
+	}
+	group := a.Group.Name()
+	if cluster {
+		group = ""
+	}
+	return &Paused{Pause: pause, Caveats: a.Reports.PauseCaveats(ctx, group)}, nil
+}
+
+// Resumed is the standing of a group or of the cluster before a resume.
+type Resumed struct {
+	slots.Standing
+	Remarks
+}
+
+// HasEffect reports whether there was a pause or a count of failures to end.
+func (r *Resumed) HasEffect() bool { return r.Pause != nil || r.Failures > 0 }
+
+// Resume ends a pause, and resets the circuit breaker. Its notes name the pauses that remain.
+func (a *Actions) Resume(ctx context.Context, cluster bool) (*Resumed, error) {
+	terms, err := a.scope(cluster).Terms(ctx)
+	if err != nil {
+		return nil, err
+	}
+	result := &Resumed{Standing: terms.Standing}
+	if result.HasEffect() {
+		if err := a.scope(cluster).Resume(ctx, a.By, time.Now()); err != nil {
+			return nil, err
+		}
+	}
+	if after, err := plan.Read(ctx, a.Group); err == nil {
+		result.Notes = after.PausedUnitNotes()
+		if pause := after.Cluster.Standing.Pause; pause != nil && !cluster {
+			result.Notes = append(result.Notes, "The cluster remains paused by "+pause.By+": "+pause.Reason+
+				". To end that, run: locksmithctl resume --cluster")
+		}
+	}
+	return result, nil
+}

@@ -1,0 +1,106 @@
+package operator
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+const maxNames = 10 // in a warning
+
+// Policy is the policy of a group or of the cluster, with its schedule.
+type Policy struct {
+	slots.Policy
+	Schedule   slots.Schedule    `json:"schedule,omitzero"`
+	Unaffected report.Unaffected `json:"unaffected,omitzero"` // by RolloutsOnly
+	Remarks
+}
+
+// ChangePolicy returns the policy of the group, or of the cluster, after a change. change reports whether it sets
+// anything, and may be called several times.
+func (a *Actions) ChangePolicy(ctx context.Context, cluster bool, change func(*slots.Policy, *slots.Schedule) bool) (*Policy, error) {
+	terms, err := a.scope(cluster).Terms(ctx)
+	if err != nil {
+		return nil, err
+	}
+	old := terms
+	setsAnything := change(&terms.Policy, &terms.Schedule)
+	if setsAnything {
+		old, terms, err = a.scope(cluster).ChangeTerms(ctx, func(p *slots.Policy, s *slots.Schedule) { change(p, s) })
+		if err != nil {
+			return nil, err
+		}
+	}
+	result := &Policy{Policy: terms.Policy, Schedule: plan.Current(terms.Schedule, time.Now())}
+	result.Notes = replacedEntries(&old.Schedule, &terms.Schedule)
+	if terms.Policy.RolloutsOnly {
+		caveats := a.Reports.RolloutsOnlyCaveats(ctx, a.Group.Name())
+		result.Warnings = caveats.Warnings
+		result.Unaffected = caveats.Unaffected
+	} else if old.Policy.RolloutsOnly {
+		result.Warnings = a.noLongerWaiting(ctx)
+	}
+	if !cluster {
+		a.addReleaseWarnings(ctx, result)
+		if terms.Policy.DeadHolder != old.Policy.DeadHolder {
+			result.Warnings = append(result.Warnings, deadHolderWarnings(&terms.Policy)...)
+		}
+		result.Policy = result.InEffect()
+	}
+	return result, nil
+}
+
+// deadHolderWarnings warns of a policy that frees the slot of a dead machine, but lets the others wait for it all the same.
+func deadHolderWarnings(p *slots.Policy) []string {
+	if p.DeadAfterSeconds == 0 || p.ForgetAfterSeconds > 0 || !p.CountsMissing() {
+		return nil
+	}
+	return []string{"a dead machine that had an agent still counts as down without its slot, until it is forgotten. " +
+		"To forget such machines automatically, set --forget-after"}
+}
+
+// replacedEntries names the windows and blackouts that a change has replaced: the operator may have meant to add one.
+func replacedEntries(old, changed *slots.Schedule) (notes []string) {
+	for _, entry := range slices.Concat(old.Windows, old.Blackouts) {
+		if !slices.Contains(changed.Windows, entry) && !slices.Contains(changed.Blackouts, entry) {
+			notes = append(notes, "Not in the new policy: "+entry)
+		}
+	}
+	return notes
+}
+
+// noLongerWaiting warns of the machines that have been waiting for a rollout, and now reboot by themselves.
+func (a *Actions) noLongerWaiting(ctx context.Context) []string {
+	p, err := plan.Read(ctx, a.Group)
+	if err != nil {
+		return nil
+	}
+	var names []string
+	for _, m := range p.Machines {
+		if m.Wanted != "" && m.Holder == nil {
+			names = append(names, m.Name())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"these machines no longer wait for a rollout: " + line.Few(names, ", ", maxNames)}
+}
+
+// addReleaseWarnings names the agents that are too old for the policy.
+func (a *Actions) addReleaseWarnings(ctx context.Context, result *Policy) {
+	fleet, err := a.Group.Snapshot(ctx)
+	if err != nil {
+		return
+	}
+	if g := fleet.Groups[a.Group.Name()]; g != nil { // a dry run has not stored the change
+		g.Policy = result.Policy
+	}
+	p := plan.Of(fleet, a.Group.Name(), time.Now())
+	result.Warnings = append(result.Warnings, p.ReleaseWarnings()...)
+}

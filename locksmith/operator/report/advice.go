@@ -1,0 +1,80 @@
+package report
+
+import (
+	"cmp"
+
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/shell"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Advice is a command that helps.
+type Advice struct {
+	When    string `json:"when"`    // such as "if it is gone for good"
+	Command string `json:"command"` // for a shell
+}
+
+// slotAdvice returns what helps a machine that keeps its slot. The commands that only look come first: the slot may be all that
+// keeps the next machine from the same fault.
+func slotAdvice(r *slots.Record) []Advice {
+	advice := []Advice{explainAdvice(cmp.Or(r.Home, r.Group), r.Name())}
+	switch unit := r.RestartedUnit(); {
+	case r.Phase == slots.Updating:
+		return append(advice, Advice{"if it is lost", UnlockCommand(r)})
+	case unit != "":
+		advice = append(advice, readLog(unit))
+	case r.TakenBy == slots.TakenByAgent:
+		advice = append(advice, readLog("locksmithd"))
+	case plan.IsDelayed(r): // after an unlock alone, it could take the slot again
+		hold := shell.Locksmithctl("--group "+shell.Word(r.Group)+" hold --for 1d --reason stuck", r.ID)
+		advice = append(advice, readLog("zincati"), Advice{"to refuse its requests for a day", hold})
+	}
+	return append(advice, Advice{"to risk the next one", UnlockCommand(r)})
+}
+
+// lookAdvice returns the commands that show what is wrong with a machine, and change nothing.
+func lookAdvice(group, name string) []Advice {
+	return []Advice{explainAdvice(group, name), readLog("locksmithd")}
+}
+
+func readLog(unit string) Advice {
+	return Advice{"on that machine", "journalctl -u " + shell.Word(unit)}
+}
+
+// explainAdvice returns the command that says why a machine waits.
+func explainAdvice(group, name string) Advice {
+	return Advice{"for details", shell.Locksmithctl("--group "+shell.Word(group)+" explain", name)}
+}
+
+// forgetAdvice returns the command that takes a machine off the list.
+func forgetAdvice(group string, m *plan.Machine) Advice {
+	return Advice{"if it is gone for good or no longer runs an agent", m.ForgetCommand(group)}
+}
+
+// DamageAdvice returns the command that removes a key which cannot be read.
+func DamageAdvice(d *slots.DamagedError) Advice {
+	if d.ID != "" {
+		return Advice{"when you have checked the machine", shell.Locksmithctl("--group "+shell.Word(d.Group)+" unlock --force --reason unreadable", d.ID)}
+	}
+	return Advice{"if no newer release has written it; then set its limits again", "coordctl del " + shell.Word(d.Key)}
+}
+
+// LimitAdvice returns the command that lets one machine of a group or, with "", of the cluster go down.
+func LimitAdvice(group string) Advice {
+	if group == "" {
+		return Advice{"to go on", "locksmithctl policy --cluster --max 1"}
+	}
+	return Advice{"to go on", "locksmithctl --group " + shell.Word(group) + " set-max 1"}
+}
+
+// UpdateCommand returns the command that updates a group now.
+func UpdateCommand(group string) string {
+	return "locksmithctl rollout start --group " + shell.Word(group) + " --update"
+}
+
+// UnlockCommand returns the command that releases a slot.
+func UnlockCommand(r *slots.Record) string { return shell.Unlock(r.Group, r.Name()) }
+
+func startAgent() Advice { return Advice{"there, if the machine runs", "systemctl restart locksmithd"} }
+
+func checkThere() Advice { return Advice{"there", "locksmithd check"} }

@@ -1,0 +1,229 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/human"
+)
+
+// OverdueAfter is for how long a machine may need a reboot.
+const OverdueAfter = 14 * 24 * time.Hour
+
+// triggerGrace is how long the triggers of a machine may take to give their first answer.
+const triggerGrace = 5 * time.Minute
+
+// States of an agent, as in its status.
+const (
+	agentClosed     = "closed"
+	agentBlocked    = "blocked"
+	agentBackingOff = "backing off"
+	agentUpdating   = "updating"
+	agentFailed     = "failed"
+)
+
+// Diagnose says what is wrong with a machine of a group, for the status, the console and notifications. It needs no
+// rollout. stuckAfter is how long one step may take.
+//
+// A machine has at most one problem, and a second if that problem does not tell that the machine is unhealthy.
+func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) (problems []Problem) {
+	p := diagnoseUrgent(group, m, stuckAfter, now)
+	if p != nil && hasDiedWithSlot(m) {
+		p.Advice = append(p.Advice, Advice{"and then, if it is gone for good", m.ForgetCommand(group)})
+	}
+	tellsOfHealth := m.Failed || (p != nil && m.Standing == plan.Settled)
+	if m.IsBroken() && !isRecovering(m) && !tellsOfHealth {
+		problems = append(problems, *brokenProblem(MachineUnhealthy, group, m))
+	}
+	if p == nil {
+		p = diagnoseLatent(group, m, now)
+	}
+	if p != nil {
+		problems = append(problems, *p)
+	}
+	return problems
+}
+
+// hasDiedWithSlot reports whether a machine would be missing if it had no slot. So 'unlock' alone does not let the others go on.
+func hasDiedWithSlot(m *plan.Machine) bool {
+	return m.Holder != nil && m.Holder.TakenBy == slots.TakenByAgent && m.Holder.Home == "" && m.State == ""
+}
+
+// diagnoseUrgent returns the problem for which a machine cannot go on without a person, or nil.
+func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
+	p := machineProblem(MachineStuck, m, explainAdvice(group, m.Name()))
+	p.Kind = KindStuck
+	limit := m.Since.Add(stuckAfter)
+	switch {
+	case m.Holder != nil:
+		return diagnoseHolder(m, stuckAfter, now)
+	case m.Standing == plan.Missing && m.HasNamesake:
+		p = machineProblem(MachineMissing, m, Advice{"if it was reinstalled", m.ForgetCommand(group)})
+		p.Kind = KindMissing
+		p.Because(reason.NoAgent, "its agent does not respond, but one with the same host name and another machine id does")
+	case m.Standing == plan.Missing:
+		p = machineProblem(MachineMissing, m, startAgent(), forgetAdvice(group, m))
+		p.Kind = KindMissing
+		p.Because(reason.NoAgent, "its agent does not respond: the machine is off or cut off, or the agent was turned off")
+	case m.Standing == plan.Settled:
+		return diagnoseHealth(group, m, stuckAfter, now)
+	case m.AwaitsKernel() && now.After(limit):
+		p.Because(reason.Overdue, "it has been waiting for more than "+human.Duration(stuckAfter), m.Reasons...)
+		p.Since = limit
+	case m.Standing != plan.Kept, m.IsBound():
+		return nil
+	case m.State == agentUpdating && now.After(limit): // somebody has released its slot
+		p.Because(reason.Overdue, overdueUpdate(stuckAfter), m.Reasons...)
+		p.Since = limit
+	case m.State == agentBackingOff:
+		p.markFailed()
+		p.Because(reason.ActionFailed, "its attempt to reboot has failed", m.Reasons...)
+	case m.Reasons.Has(reason.Preparing): // a large fleet spreads its downloads, and a preparation that hangs fails
+		return nil
+	case m.State == agentBlocked && now.After(limit):
+		p.Because(reason.Overdue, "it has been blocked for more than "+human.Duration(stuckAfter), m.Reasons...)
+		p.Since = limit
+		if m.Reasons.Has(reason.Settings) {
+			p.Code = SettingsInvalid
+			p.Advice = []Advice{checkThere()}
+		}
+	case m.State == agentClosed && m.Opens.IsZero():
+		p.Because(reason.NoWindow, "no window will open for it", m.Reasons...)
+	default:
+		return nil
+	}
+	return p
+}
+
+// diagnoseLatent returns a problem that is not urgent, or not yet, or nil.
+func diagnoseLatent(group string, m *plan.Machine, now time.Time) *Problem {
+	switch {
+	case m.Holder != nil && slices.ContainsFunc(m.Reasons, namesFailedUnit): // other checks may fail during any boot
+		return machineProblem(MachineUnhealthy, m, lookAdvice(group, m.Name())...)
+	case m.Holder != nil:
+		return nil
+	case m.Reasons.Has(reason.Settings):
+		return machineProblem(SettingsInvalid, m, checkThere())
+	case m.Standing == plan.Silent:
+		return machineProblem(MachineSilent, m, startAgent(), forgetAdvice(group, m))
+	case m.Failed && !isRecovering(m):
+		return brokenProblem(MachineFailed, group, m)
+	case m.Undecided && now.Sub(m.Since) > triggerGrace:
+		return machineProblem(TriggerFails, m, checkThere())
+	case !m.WantedSince.IsZero() && now.Sub(m.WantedSince) > OverdueAfter:
+		return machineProblem(RebootOverdue, m, explainAdvice(group, m.Name()))
+	}
+	return nil
+}
+
+func namesFailedUnit(r reason.Reason) bool { return r.Code == reason.Unhealthy && r.Subject != "" }
+
+// machineProblem returns a problem with the reasons that the plan gives for a machine.
+func machineProblem(code Code, m *plan.Machine, advice ...Advice) *Problem {
+	return &Problem{
+		Code: code, ID: m.ID, Hostname: m.Hostname, Since: m.Since,
+		Why: strings.Join(m.Why, "; "), Reasons: m.Reasons, Advice: advice,
+	}
+}
+
+// brokenProblem is machineProblem for a machine that [plan.Machine.IsBroken].
+func brokenProblem(code Code, group string, m *plan.Machine) *Problem {
+	p := machineProblem(code, m, unhealthyAdvice(group, m)...)
+	p.Why += "; " + unhealthyEffect(m)
+	return p
+}
+
+// diagnoseHolder is diagnoseUrgent for a machine with a slot.
+func diagnoseHolder(m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
+	p := diagnoseSlot(m.Holder, m.State != "", stuckAfter, now)
+	if plan.IsUndone(m.Holder) && m.Reasons.Has(reason.DrainFailed, reason.DrainLoop) { // the slot does not tell of that
+		p = machineProblem(MachineFailed, m, slotAdvice(m.Holder)...)
+		p.Kind = KindFailed
+	}
+	if p != nil && p.Kind == KindFailed {
+		p.Why += outlook(m)
+	}
+	return p
+}
+
+// outlook ends the cause of a failure. It says whether a repair is enough to free the machine's slot.
+func outlook(m *plan.Machine) string {
+	switch {
+	case m.Reasons.Has(reason.StayedUp): // that reason says it
+		return ""
+	case m.RecoversAlone():
+		return ". It goes on when its checks pass"
+	case plan.HasFailedUpdate(m.Holder), m.Reasons.Has(reason.OldRelease):
+		return ". It keeps its slot even if its checks pass"
+	case m.Holder.IsFailedRestart():
+		return ". If the slot stays after a repair, run the restart there again"
+	}
+	return ""
+}
+
+// diagnoseSlot finds a slot that will not be released without a person.
+func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now time.Time) *Problem {
+	p := &Problem{
+		Code: MachineStuck, Kind: KindStuck, ID: r.ID, Hostname: r.Hostname,
+		Since: r.PhaseSince.Add(stuckAfter), Advice: slotAdvice(r),
+	}
+	if r.TakenBy == slots.TakenByFleetLock { // each successful request moves PhaseSince, and the client may never reboot
+		p.Since = r.Since.Add(stuckAfter)
+	}
+	isRestart := r.TakenBy == slots.TakenByRestart
+	switch limit := human.Duration(stuckAfter); {
+	case plan.HasFailed(r):
+		p.markFailed()
+		p.Since = r.PhaseSince
+		p.Because(slotFailure(r))
+		return p
+	case !now.After(p.Since), waitsWithItsGroup(r, now):
+		return nil
+	case r.TakenBy == slots.TakenByOperator:
+		p.Because(reason.Overdue, withReasons("it has had a slot for more than "+limit, r.Reason))
+	case isRestart:
+		p.Because(reason.Overdue, "its "+cmp.Or(r.Reason, "restart")+" has not ended within "+limit)
+	case r.Phase == slots.Updating && hasAgent:
+		p.Because(reason.Overdue, overdueUpdate(stuckAfter))
+	case r.Phase == slots.Rebooting: // the status of its agent may outlast it by a minute
+		p.Because(reason.Overdue, "it has not come back within "+limit+" of its reboot")
+	case r.TakenBy == slots.TakenByAgent && !hasAgent:
+		p.Because(reason.NoAgent, "it has a slot, and its agent does not respond")
+	case plan.IsUndone(r):
+		p.Because(reason.StayedUp, withReasons("it has not rebooted, and is not healthy "+limit+" after its drain ended", r.Note))
+	default:
+		p.Because(reason.Overdue, withReasons(fmt.Sprintf("its slot has been in phase %s for more than %s", r.Phase, limit), r.Note))
+	}
+	p.Step = string(r.Phase)
+	return p
+}
+
+// waitsWithItsGroup reports whether a FleetLock client with a slot is refused for a reason that stops the others too.
+func waitsWithItsGroup(r *slots.Record, now time.Time) bool {
+	return r.IsStillAsking(now) && (r.Refused.Code == reason.Paused || r.Refused.Code == reason.GroupWindow)
+}
+
+func slotFailure(r *slots.Record) (code reason.Code, finding string) {
+	switch {
+	case r.TakenBy == slots.TakenByRestart:
+		return reason.Unhealthy, plan.Failure(r)
+	case r.StayedUp && !plan.HasFailedUpdate(r):
+		return reason.StayedUp, plan.StayedUp().String() + ": " + r.Failed
+	case r.Updated: // the failure says so
+		return reason.Other, r.Failed
+	}
+	return reason.Unhealthy, plan.Failure(r)
+}
+
+func overdueUpdate(limit time.Duration) string {
+	return "its update has been running for more than " + human.Duration(limit) + ", and nothing interrupts it; if it hangs, end the hanging process there"
+}
+
+// isRecovering reports whether a machine that has failed only waits for health.stable_for.
+func isRecovering(m *plan.Machine) bool { return m.Reasons.Has(reason.Stabilizing) }

@@ -1,0 +1,126 @@
+package report
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/rollout"
+)
+
+// maxVariants limits the notes of one finding. The targets of a report have the details of all machines.
+const maxVariants = 5
+
+// finding is one kind of fact about the updates of a rollout. No finding stops a rollout.
+type finding struct {
+	headline string                // is followed by "on" and the names of machines
+	detail   func(*Machine) string // "" if the machine does not have the finding
+}
+
+// findingsBefore are about updates that have not begun.
+var findingsBefore = []finding{
+	{"the preparation fails and is repeated", func(m *Machine) string { return m.Preparation.Error }},
+	{"to be installed", plannedPackages},
+	{"no canary has run what will be installed", func(m *Machine) string { return m.Preparation.Untried.String() }},
+}
+
+// findingsAfter are what updates have left for a person.
+var findingsAfter = []finding{
+	{"old code still runs", func(m *Machine) string { return finalFindings(m).OldCode.String() }},
+	{"nothing boots the new kernel", func(m *Machine) string { return finalFindings(m).NewKernel }},
+	{"packages were kept back", func(m *Machine) string { return m.Update.KeptBack.String() }},
+	{"changed configuration files were kept", func(m *Machine) string { return m.Update.KeptConfigs.String() }},
+	{"the update has warnings", func(m *Machine) string { return strings.Join(m.Update.Warnings, "; ") }},
+}
+
+// standbyFinding matters only while machines wait for the canaries.
+var standbyFinding = finding{"the soak tries an elected service only while it runs", func(m *Machine) string {
+	if services := finalFindings(m).OnStandby.String(); services != "" {
+		return services + "; to move one there, run: locksmithctl service move NAME --to HOST"
+	}
+	return ""
+}}
+
+func plannedPackages(m *Machine) string {
+	if m.Preparation.Planned == nil {
+		return ""
+	}
+	return cmp.Or(m.Preparation.Planned.String(), "nothing")
+}
+
+// finalFindings returns the findings of a machine that is done. Until then, a reboot may still end some of them.
+func finalFindings(m *Machine) rollout.Findings {
+	if m.State != rollout.Done {
+		return rollout.Findings{}
+	}
+	return m.Update.Findings
+}
+
+func (f finding) on(names []string) string {
+	return f.headline + " on " + line.Few(names, ", ", maxNames)
+}
+
+// notes returns one sentence for the machines that have the same detail.
+func (f finding) notes(machines []Machine) (notes []string) {
+	const others = "see locksmithctl rollout status -o json"
+	var details []string
+	names := map[string][]string{} // by detail
+	for i := range machines {
+		detail := f.detail(&machines[i])
+		if detail == "" {
+			continue
+		}
+		if names[detail] == nil && len(details) >= maxVariants {
+			detail = others
+		}
+		if names[detail] == nil {
+			details = append(details, detail)
+		}
+		names[detail] = append(names[detail], machines[i].Name)
+	}
+	for _, detail := range details {
+		note := f.on(names[detail]) + ": " + detail
+		notes = append(notes, strings.ToUpper(note[:1])+note[1:])
+	}
+	return notes
+}
+
+func notesOf(machines []Machine) (notes []string) {
+	for _, f := range slices.Concat(findingsBefore, findingsAfter) {
+		notes = append(notes, f.notes(machines)...)
+	}
+	if slices.ContainsFunc(machines, func(m Machine) bool { return m.State == rollout.Waiting }) {
+		notes = append(notes, standbyFinding.notes(machines)...)
+	}
+	return notes
+}
+
+// Leftovers says briefly what the updates have left for a person, such as "old code still runs on web-1, web-2".
+func (r *Report) Leftovers() (clauses []string) {
+	for _, f := range findingsAfter {
+		var names []string
+		for i := range r.Targets {
+			if f.detail(&r.Targets[i]) != "" {
+				names = append(names, r.Targets[i].Name)
+			}
+		}
+		if len(names) > 0 {
+			clauses = append(clauses, f.on(names))
+		}
+	}
+	return clauses
+}
+
+// diagnosePreparation finds a machine whose turn has come, and which has been unable to prepare its update for too long.
+func (j *judge) diagnosePreparation(m *Machine) *Problem {
+	limit := m.Preparation.FailingSince.Add(j.stuckAfter)
+	if m.Stage > j.stage || !j.Now.After(limit) {
+		return nil
+	}
+	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Step: "preparing"}
+	p.Because(reason.PrepareFailed, m.Preparation.Error)
+	p.Advice = []Advice{readLog("locksmith-prepare@*")}
+	return p
+}

@@ -1,0 +1,70 @@
+package report
+
+import (
+	"context"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/internal/store/mirror"
+	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes"
+)
+
+// usersMaxAge is how long a [Live] remembers whether the store has users.
+const usersMaxAge = time.Minute
+
+// Live is a copy of the fleet and its rollouts, for a program that reads them again and again. Only one goroutine may use it.
+type Live struct {
+	*mirror.Mirror
+	direct *Reader
+
+	hasUsers   bool
+	usersAsked time.Time
+}
+
+// Live returns a copy of what rd reads. The caller stops it.
+func (rd *Reader) Live() *Live {
+	return &Live{direct: rd, Mirror: mirror.New(mirror.Config{
+		Store: rd.client, MaxAge: mirror.DefaultMaxAge,
+		Keys:     clientv3.OpGet(rd.prefix+"/", clientv3.WithPrefix()),
+		Triggers: []clientv3.Op{clientv3.OpGet(recipes.EpochKey), rd.store.Records("")},
+		Read: func(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
+			return slots.Txn(ctx, rd.client, "follow the fleet", nil, reads...)
+		},
+	})}
+}
+
+// Reader brings the copy up to date, and returns a reader of it. A user who may not follow all keys gets a reader of the store.
+func (l *Live) Reader(ctx context.Context, now time.Time) (*Reader, error) {
+	err := l.Sync(ctx, now)
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
+		return l.direct, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if now.Sub(l.usersAsked).Abs() >= usersMaxAge {
+		if l.hasUsers, err = l.direct.store.HasUsers(ctx); err != nil {
+			return nil, err
+		}
+		l.usersAsked = now
+	}
+	return NewReader(l.Client(), l.direct.prefix).KnowingUsers(l.hasUsers), nil
+}
+
+// Read returns the report of a rollout. Scripts act on an outcome, so that comes from the store itself.
+func (l *Live) Read(ctx context.Context, r *rollout.Rollout) (*Report, error) {
+	reader, err := l.Reader(ctx, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	report, err := reader.Read(ctx, r)
+	if err != nil || !report.State.IsOutcome() {
+		return report, err
+	}
+	return l.direct.Read(ctx, r)
+}

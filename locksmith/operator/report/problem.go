@@ -1,0 +1,126 @@
+package report
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/shell"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Code names a problem in 'coordctl status' and in the console. Scripts rely on it.
+type Code string
+
+// The codes. Each has a row in cmd/internal/health/kinds.go, which explains it.
+const (
+	MachineFailed    Code = "machine_failed"
+	MachineStuck     Code = "machine_stuck"
+	MachineMissing   Code = "machine_missing"
+	MachineSilent    Code = "machine_silent"
+	MachineUnhealthy Code = "machine_unhealthy"
+	SettingsInvalid  Code = "settings_invalid"
+	TriggerFails     Code = "trigger_fails"
+	RebootOverdue    Code = "reboot_overdue"
+	RebootsPaused    Code = "reboots_paused"
+	RecordDamaged    Code = "record_damaged"
+	MemberShared     Code = "member_shared"
+	AgentsOutdated   Code = "agents_outdated"
+	RolloutFailed    Code = "rollout_failed"
+	RolloutStuck     Code = "rollout_stuck"
+	RolloutPaused    Code = "rollout_paused"
+
+	ClaimWithoutAgent Code = "claim_without_agent"
+)
+
+// Kind says how an urgent [Problem] stops a rollout. It also names the event of its notification.
+type Kind string
+
+// The kinds of problem.
+const (
+	KindFailed  Kind = "failed"  // a drain, a reboot, a restart or a health check has failed
+	KindStuck   Kind = "stuck"   // a step takes too long, or cannot begin
+	KindMissing Kind = "missing" // the agent does not respond
+	KindRefused Kind = "refused" // the agent does not follow the rollout
+	KindPaused  Kind = "paused"  // the group, the cluster or another rollout is paused
+)
+
+// Problem is something that needs a person. Its texts do not change with the time. They may be other people's.
+type Problem struct {
+	Code     Code        `json:"-"`            // set by Diagnose
+	Kind     Kind        `json:"kind"`         // "" if the problem is not urgent
+	ID       string      `json:"id,omitempty"` // of the machine; "" if the problem is the group's
+	Hostname string      `json:"hostname,omitempty"`
+	Why      string      `json:"why"`
+	Reasons  reason.List `json:"reasons,omitempty"` // those in Why: the finding, then its causes
+	Since    time.Time   `json:"since,omitzero"`    // zero if that is unknown
+	Advice   []Advice    `json:"advice,omitempty"`
+	Step     string      `json:"-"` // in which the machine is stuck. To get stuck in another one is news
+}
+
+// IsUrgent reports whether the problem stops a rollout, and deserves a notification. Other problems only show in the status.
+func (p *Problem) IsUrgent() bool { return p.Kind != "" }
+
+func (p *Problem) markFailed() {
+	p.Code = MachineFailed
+	p.Kind = KindFailed
+}
+
+// Name returns the machine's host name or id, or "" if the problem is the group's.
+func (p *Problem) Name() string { return cmp.Or(p.Hostname, p.ID) }
+
+// Identity returns the machine that has the problem.
+func (p *Problem) Identity() machine.Identity {
+	return machine.Identity{ID: p.ID, Hostname: p.Hostname}
+}
+
+// Because sets Why and Reasons.
+func (p *Problem) Because(code reason.Code, finding string, causes ...reason.Reason) {
+	p.Reasons = append(reason.List{reason.New(code, finding)}, causes...)
+	p.Why = withReasons(p.Reasons[0].String(), p.Reasons[1:].Sentences()...)
+}
+
+// groupProblem returns a problem of no single machine.
+func groupProblem(code reason.Code, finding string, advice ...Advice) Problem {
+	p := Problem{Kind: KindStuck, Advice: advice}
+	p.Because(code, finding)
+	return p
+}
+
+// diagnoseExpiry returns the problem that a rollout has expired while it was paused.
+func diagnoseExpiry(id string) Problem {
+	return Problem{
+		Kind: KindPaused, Why: "rollout " + id + " has expired while it was paused, so its machines do not reboot, not even for their own updates",
+		Reasons: reason.List{{Code: reason.RolloutExpired, Subject: id}}, Advice: []Advice{{"to let them reboot", shell.Locksmithctl("rollout cancel", id)}},
+	}
+}
+
+// DiagnosePause returns the problem that a group or, with "", the cluster is paused.
+func DiagnosePause(group string, pause *slots.Pause) Problem {
+	what, flags := "the cluster", "--cluster"
+	if group != "" {
+		what, flags = "group "+group, "--group "+shell.Word(group)
+	}
+	p := Problem{Kind: KindPaused, Since: pause.Since, Advice: []Advice{{"to go on", "locksmithctl resume " + flags}}}
+	p.Because(reason.Paused, withReasons(what+" is paused by "+pause.By, pause.Reason))
+	return p
+}
+
+// failure returns the problem of a machine that has reported a failure.
+func failure(m *Machine) *Problem {
+	p := &Problem{Kind: KindFailed, ID: m.ID, Hostname: m.Hostname, Why: m.Why, Reasons: m.Reasons}
+	if len(m.Steps) > 0 {
+		p.Since = m.Steps[len(m.Steps)-1].At
+	}
+	return p
+}
+
+func withReasons(text string, reasons ...string) string {
+	if reasons = slices.DeleteFunc(slices.Clone(reasons), func(why string) bool { return why == "" }); len(reasons) > 0 {
+		return text + ": " + strings.Join(reasons, "; ")
+	}
+	return text
+}

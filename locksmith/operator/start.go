@@ -1,0 +1,151 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
+	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
+)
+
+// StartRollout starts a rollout, and returns its first report. After a dry run the report has no ID. Nor has it one if all machines run
+// the wanted kernel, or need no reboot: that is no error, so that a script can run twice.
+func (a *Actions) StartRollout(ctx context.Context, q rollout.Request) (*report.Report, error) {
+	fleet, err := a.Reports.Fleet(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	if err := a.checkAgentsAtStart(ctx, q, fleet, now); err != nil {
+		return nil, err
+	}
+	v, err := a.Reports.Store().Start(ctx, q, fleet, now)
+	if errors.Is(err, rollout.ErrNothingToDo) {
+		r := report.Of(&rollout.View{Rollout: rollout.Rollout{Group: q.Group, Kernel: q.Kernel, Needed: q.Needed, Started: now.UTC(), Expires: now.UTC()}}, fleet, 0, now)
+		r.Summary = err.Error()
+		return r, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if a.Reports.IsDryRun() {
+		v.ID = ""
+	}
+	r, err := a.Reports.Of(ctx, v, fleet, now)
+	if err != nil {
+		return nil, err
+	}
+	r.Caveats = a.Reports.RolloutCaveats(ctx, v, fleet, now)
+	r.Warnings = append(r.Warnings, startWarnings(v, fleet)...)
+	r.Warnings = append(r.Warnings, a.electedWarnings(ctx, v, fleet)...)
+	return r, nil
+}
+
+// startWarnings says where a new rollout may not do what its operator expects.
+func startWarnings(v *rollout.View, fleet *slots.Snapshot) (warnings []string) {
+	senders := sendersOf(fleet.Groups[v.Group])
+	if len(senders) == 0 { // those of other groups stand in
+		senders = sendersOf(slices.Collect(maps.Values(fleet.Groups))...)
+	}
+	switch len(senders) {
+	case 0:
+		warnings = append(warnings, "no agent has a webhook, so nobody is notified of failures")
+	case 1:
+		warnings = append(warnings, "only "+senders[0]+" sends this group's messages: give a second agent the webhook")
+	}
+	if v.Unit != "" {
+		group := unitname.Group(v.Unit)
+		own := fleet.Rules(group).Group.MaxOr(slots.DefaultMax)
+		home := fleet.Rules(v.Group).Group.MaxOr(slots.DefaultMax)
+		if own < min(home, v.Machines) {
+			warnings = append(warnings, fmt.Sprintf("%s has its own limit of %d; to restart it on %d machines at once, run: locksmithctl --group %s set-max %d",
+				v.Unit, own, home, input.ShellWord(group), home))
+		}
+	}
+	if v.Update {
+		warnings = append(warnings, updateWarnings(v, fleet.Groups[v.Group])...)
+		warnings = append(warnings, repairWarnings(v, fleet.Groups[v.Group])...)
+	}
+	if warning := soakWarning(v, fleet); warning != "" {
+		warnings = append(warnings, warning)
+	}
+	if warning := canaryWarning(v, fleet.Groups[v.Group]); warning != "" {
+		warnings = append(warnings, warning)
+	}
+	return append(warnings, plan.SharedMembersOf(fleet).Warnings()...)
+}
+
+// updateWarnings returns the warnings of the agents in an update, each once with the names of its machines.
+func updateWarnings(v *rollout.View, g *slots.GroupView) []string {
+	participants := v.Participants()
+	return plan.AgentWarnings(g.Agents, func(a *slots.Status) []string {
+		if a.Rollouts == nil || participants.Get(a.Identity()) == nil {
+			return nil
+		}
+		return a.Rollouts.UpdateWarnings.Sentences()
+	})
+}
+
+// repairWarnings names the machines of later stages that update first, because the canaries may need their slots.
+func repairWarnings(v *rollout.View, g *slots.GroupView) []string {
+	participants := v.Participants()
+	var names []string
+	for _, r := range g.Holders {
+		if m := participants.Get(r.Identity()); m != nil && m.Stage > v.FirstStage && plan.HasFailedUpdate(&r) {
+			names = append(names, r.Name())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"these machines keep the slot of a failed update, so they do not wait for the canaries: " +
+		strings.Join(names, ", ") + ". To make one wait, repair and unlock it before the rollout begins"}
+}
+
+// soakWarning says that later stages follow the canaries at once, or is "".
+func soakWarning(v *rollout.View, fleet *slots.Snapshot) string {
+	hasSoak := func(group string) bool { return fleet.Rules(group).Group.SoakSeconds > 0 }
+	if v.FirstStage >= v.LastStage || hasSoak(v.Group) || hasSoak(report.SlotGroup(&v.Rollout)) {
+		return ""
+	}
+
+	return "the group has no soak time, so the other machines follow the canaries within seconds. To make them wait, run: " +
+		"locksmithctl policy --group " + input.ShellWord(v.Group) + " --soak 1h"
+}
+
+// canaryWarning says that a rollout passes a canary which would otherwise go first, or is "".
+func canaryWarning(v *rollout.View, g *slots.GroupView) string {
+	participants := v.Participants()
+	for _, a := range g.Agents {
+		switch name := cmp.Or(a.Hostname, a.ID); {
+		case participants.Get(a.Identity()) != nil:
+		case v.Update && a.Stage < v.FirstStage:
+			return "no canary tries the packages first: " + name + " is of an earlier stage, but not in the rollout"
+		case v.Unit == "" && a.Stage < v.LastStage && a.NeedsReboot() && (g.Policy.RolloutsOnly || a.Reasons.Has(reason.RolloutScheduled)):
+			return name + " is of an earlier stage and needs a reboot, but is not in the rollout: it does not go first"
+		}
+	}
+	return ""
+}
+
+func sendersOf(groups ...*slots.GroupView) (names []string) {
+	for _, g := range groups {
+		for _, a := range g.Agents {
+			if a.Notifies {
+				names = append(names, cmp.Or(a.Hostname, a.ID))
+			}
+		}
+	}
+	return names
+}

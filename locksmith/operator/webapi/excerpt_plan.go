@@ -1,0 +1,96 @@
+package webapi
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// planExcerpt is a plan with some of its machines. It includes their turns and the groups, which would each take another
+// read of the fleet.
+type planExcerpt struct {
+	plan.Plan
+	Machines        []plannedMachine      `json:"machines"`
+	More            int                   `json:"more"`   // machines that match, and are beyond the limit
+	Counts          map[plan.Progress]int `json:"counts"` // of all machines
+	AwaitingRollout int                   `json:"awaiting_rollout"`
+	Each            time.Duration         `json:"each_ns,omitempty"`
+	Groups          []groupUsage          `json:"groups,omitempty"`
+}
+
+type plannedMachine struct {
+	*plan.Machine
+	Expected  time.Time `json:"expected,omitzero"`
+	Unmatched bool      `json:"unmatched,omitempty"`
+}
+
+func (q *request) readPlanExcerpt(ctx context.Context) (*planExcerpt, error) {
+	fleet, err := q.in.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	p, err := q.reports().PlanWith(ctx, q.Group, fleet, now)
+	if err != nil {
+		return nil, err
+	}
+	forecast, err := plan.ReadForecastWith(ctx, q.in, fleet, now)
+	if _, isDamaged := errors.AsType[*slots.DamagedError](err); isDamaged { // an unreadable event must not hide the machines
+		forecast = &plan.Forecast{}
+	} else if err != nil {
+		return nil, err
+	}
+	e := q.cutPlan(p, forecast, now)
+	e.Groups = usageOf(fleet)
+	return e, nil
+}
+
+// cutPlan keeps the first machines that match, the head of the queue, and the notable ones.
+func (s selection) cutPlan(p *plan.Plan, forecast *plan.Forecast, now time.Time) *planExcerpt {
+	e := &planExcerpt{Plan: *p, Machines: []plannedMachine{}, Counts: map[plan.Progress]int{}, Each: forecast.Each}
+	e.Outdated, e.IgnoreDefault, e.SharedMembers = nil, nil, nil // each can name the whole fleet
+	turns := machine.Index[time.Time]{}
+	for _, t := range forecast.Turns {
+		turns.Set(t.Identity(), t.At)
+	}
+	head, matched := headOfQueue(p), 0
+	for i := range p.Machines {
+		m := &p.Machines[i]
+		e.Counts[m.Standing]++
+		if m.AwaitsRollout() {
+			e.AwaitingRollout++
+		}
+		matches := s.matches(m.Identity())
+		if matches {
+			matched++
+		}
+		if matches && matched <= s.Limit || s.names(m.Identity()) || i == head || isNotable(p.Group, m, now) {
+			e.Machines = append(e.Machines, plannedMachine{m, turns.Get(m.Identity()), !matches})
+		} else if matches {
+			e.More++
+		}
+	}
+	return e
+}
+
+// headOfQueue returns the index of the first machine that may get a slot, or else of the first that waits, or -1.
+func headOfQueue(p *plan.Plan) int {
+	if i := slices.IndexFunc(p.Machines, func(m plan.Machine) bool { return m.Standing == plan.Next }); i >= 0 {
+		return i
+	}
+	return slices.IndexFunc(p.Machines, func(m plan.Machine) bool { return m.Standing == plan.Waits })
+}
+
+// isNotable reports whether a machine is out of service, is on hold, or needs a person.
+func isNotable(group string, m *plan.Machine, now time.Time) bool {
+	problems := report.Diagnose(group, m, rollout.DefaultStuckAfter, now)
+	return m.Holder != nil || m.State == "updating" || m.Hold != nil || m.Failed || m.Unhealthy || m.Undecided ||
+		slices.ContainsFunc(problems, func(p report.Problem) bool { return p.IsUrgent() })
+}

@@ -1,0 +1,90 @@
+package webapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/operator"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Groups are all groups that have keys in the store, by name.
+type Groups struct {
+	Groups   []*slots.State        `json:"groups"`
+	Cluster  slots.Terms           `json:"cluster"`
+	Damaged  []*slots.DamagedError `json:"damaged,omitempty"`
+	Revision int64                 `json:"revision"`
+}
+
+func (q *request) groups(ctx context.Context) (any, error) {
+	s, err := q.in.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &Groups{s.States(), s.Terms, s.Damaged, s.Revision}, nil
+}
+
+func (q *request) plan(ctx context.Context) (any, error) {
+	if q.wantsExcerpt() {
+		return q.readPlanExcerpt(ctx)
+	}
+	return q.reports().Plan(ctx, q.in)
+}
+
+func (q *request) turns(ctx context.Context) (any, error) {
+	return plan.ReadForecast(ctx, q.in, time.Now())
+}
+
+func (q *request) explain(ctx context.Context) (any, error) {
+	if q.Machine == "" {
+		return nil, errNoMachine
+	}
+	return plan.Explain(ctx, q.in, q.Machine, time.Now())
+}
+
+func (q *request) history(ctx context.Context) (any, error) {
+	if q.Lines < 1 {
+		return nil, invalid("lines is %d: give at least 1", q.Lines)
+	}
+	return q.of.History(ctx, q.Lines)
+}
+
+func (q *request) pause(ctx context.Context) (any, error) {
+	if q.Reason == "" {
+		return nil, errNoReason
+	}
+	return q.actions().Pause(ctx, q.Cluster, q.Reason)
+}
+
+func (q *request) resume(ctx context.Context) (any, error) {
+	return q.actions().Resume(ctx, q.Cluster)
+}
+
+func (q *request) setMax(ctx context.Context) (any, error) {
+	if q.Max == nil {
+		return nil, invalid("max is missing: give the number of machines that may be down at once")
+	}
+	old, err := q.in.SetMax(ctx, *q.Max)
+	return map[string]int{"old_max": old, "max": *q.Max}, err
+}
+
+func (q *request) unlock(ctx context.Context) (any, error) {
+	switch {
+	case q.Machine == "":
+		return nil, errNoMachine
+	case q.Reason == "":
+		return nil, errNoReason
+	}
+	return q.actions().Unlock(ctx, operator.UnlockRequest{Machine: q.Machine, Reason: q.Reason, Fence: q.Fence, Force: q.Force})
+}
+
+func (q *request) forget(ctx context.Context) (any, error) {
+	switch {
+	case q.Machine == "":
+		return nil, errNoMachine
+	case q.Reason == "":
+		return nil, errNoReason
+	}
+	return q.actions().Forget(ctx, q.Machine, q.Reason)
+}

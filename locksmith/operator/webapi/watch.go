@@ -1,0 +1,84 @@
+package webapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/retry"
+)
+
+const changeDelay = 250 * time.Millisecond // between a change and its line: a burst of writes gives one line
+
+// watch sends the plan of a group now, and whenever it has changed.
+func (h *Handler) watch(ctx context.Context, w http.ResponseWriter, q *request) error {
+	var shown string // digest of the last plan that was sent
+	var rest report.Rest
+	var rested time.Time
+	read := func(ctx context.Context) (any, error) {
+		began := time.Now()
+		p, err := q.reports().Plan(ctx, q.in)
+		if err != nil {
+			return nil, err
+		}
+		digest := p.Digest()
+		rested = time.Now().Add(rest.After(time.Since(began)))
+		if digest == shown {
+			return nil, nil
+		}
+		shown = digest
+		return p, nil
+	}
+	return h.stream(ctx, w, read, func() time.Duration { return time.Until(rested) })
+}
+
+// changes sends the revision of the store now, and after each change. It does not read the fleet.
+func (h *Handler) changes(ctx context.Context, w http.ResponseWriter) error {
+	read := func(ctx context.Context) (any, error) {
+		found, err := h.Client.Get(ctx, keys)
+		if err != nil {
+			return nil, err
+		}
+		return map[string]int64{"revision": found.Header.Revision}, nil
+	}
+	return h.stream(ctx, w, read, func() time.Duration { return changeDelay })
+}
+
+// stream sends a document now, and with a delay after each change, until the client or the member ends it. It only returns
+// errors from before the first document; it sends later ones to the client.
+func (h *Handler) stream(ctx context.Context, w http.ResponseWriter, read func(context.Context) (any, error), delay func() time.Duration) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(h.Client.Ctx(), cancel)()
+	err := h.next(ctx, w, read)
+	if err != nil && ctx.Err() == nil {
+		return err
+	}
+	for err == nil && retry.Sleep(ctx, delay()) {
+		err = h.next(ctx, w, read)
+	}
+	if ctx.Err() == nil {
+		_ = h.send(w, encode(map[string]apiError{"error": apiErrorOf(err)}))
+	}
+	return nil
+}
+
+// next sends a document, unless that is nil, and returns after the next change.
+func (h *Handler) next(ctx context.Context, w http.ResponseWriter, read func(context.Context) (any, error)) error {
+	changed, stop, err := h.Changed(slots.DefaultPrefix) // with the rollouts; before the read, so that no change is missed
+	if err != nil {
+		return err
+	}
+	defer stop()
+	if err := h.respond(ctx, w, read); err != nil {
+		return err
+	}
+	_ = http.NewResponseController(w).Flush() // an error means that the client has gone
+	select {
+	case <-changed:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
