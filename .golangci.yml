@@ -71,6 +71,14 @@ linters:
             - pkg: github.com/coordd/coordd/proto/coordpb
           allow:
             - github.com/coordd/coordd/coordd/secret
+        agent: # The agent and its parts know nothing of the programs that run them.
+          list-mode: lax
+          files: ["!$test", "${config-path}/locksmith/internal/**"]
+          deny:
+            - pkg: github.com/coordd/coordd/locksmith/action
+            - pkg: github.com/coordd/coordd/locksmith/advice
+            - pkg: github.com/coordd/coordd/locksmith/daemon
+            - pkg: github.com/coordd/coordd/locksmith/elected
         coordctl: # coordctl does not contain the server.
           list-mode: lax
           files: ["!$test", "${config-path}/cmd/coordctl/**", "${config-path}/cmd/internal/**"]

@@ -70,12 +70,11 @@ Exit codes, unless the help of a command has others:
 	s.Bind(root.PersistentFlags())
 	cli.SetChoices(root.PersistentFlags(), "write-out", output.AllFormats.List()...)
 	group := func(id, title string, commands ...cli.Command) {
-		root.AddGroup(&cobra.Group{ID: id, Title: title})
+		var built []*cobra.Command
 		for _, c := range commands {
-			cmd := s.Build(c)
-			cmd.GroupID = id
-			root.AddCommand(cmd)
+			built = append(built, s.Build(c))
 		}
+		help.AddGroup(root, id, title, built...)
 	}
 	group("kv", "Keys and leases:", kv.Commands()...)
 	group("cluster", "Cluster:", append(cluster.Commands(), backup.Commands()...)...)

@@ -29,7 +29,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/manpages"
 	"github.com/coordd/coordd/cmd/internal/plain"
 	"github.com/coordd/coordd/coordd"
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/operator/webapi"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/recipes/credentials"
 	"github.com/coordd/coordd/recipes/input"
@@ -66,7 +66,7 @@ func newCommand(stderr io.Writer) *cobra.Command {
 	cfg.FleetLock.Open = openFleetLock
 	cfg.OpenRebootLock = openRebootLock
 	cfg.RebootSlots = rebootSlots()
-	cfg.OpenReboots = func(r coordd.Reboots) http.Handler { return app.NewHandler(app.HandlerConfig(r)) }
+	cfg.OpenReboots = func(r coordd.Reboots) http.Handler { return webapi.New(webapi.Config(r)) }
 	cfg.OpenStatus = health.NewHandler
 	cmd := &cobra.Command{
 		Use:   "coordd [flags]",

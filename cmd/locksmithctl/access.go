@@ -3,9 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
-	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/coordd/secret"
@@ -42,23 +40,26 @@ func (s *session) adviseOnAccess(err error) string {
 		"or --credentials with the role " + s.neededRole() + "."
 }
 
+// rights returns the least powerful built-in role that permits a command, once its command line is parsed.
+type rights func() (role string)
+
+func needsReboots() string  { return reserved.RoleReboots }
+func needsOperator() string { return reserved.RoleOperator }
+
+// needsOperatorIf is for a command that needs the role operator only with some arguments or flags.
+func needsOperatorIf(applies func() bool) rights {
+	return func() string {
+		if applies() {
+			return reserved.RoleOperator
+		}
+		return reserved.RoleReboots
+	}
+}
+
 // neededRole returns the least powerful built-in role that permits the command line.
 func (s *session) neededRole() string {
-	var needsOperator bool
-	switch name := s.cmd.Name(); {
-	case isOfRollouts(s.cmd):
-		needsOperator = !slices.Contains([]string{"list", "status", "wait"}, name)
-	case name == "set-max", name == "unhold", name == "require":
-		needsOperator = true
-	case name == "hold":
-		needsOperator = s.cmd.Flags().NArg() > 0
-	case name == "pause", name == "resume":
-		needsOperator = groupUseOf(s.cmd) == ignoresGroup
-	case name == "policy":
-		s.cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { needsOperator = needsOperator || f.Changed && f.Name != "cluster" })
-	}
-	if needsOperator {
-		return reserved.RoleOperator
+	if needs := s.declared[s.cmd].Needs; needs != nil {
+		return needs()
 	}
 	return reserved.RoleReboots
 }

@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/logging"
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/action"
+	"github.com/coordd/coordd/locksmith/restart"
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/credentials"
@@ -34,39 +34,31 @@ const (
 // isOfCoreOS reports whether the locksmithctl of CoreOS has such a command, so that scripts may depend on its silence.
 func (u groupUse) isOfCoreOS() bool { return u == quietGroup || u == keepsDefault }
 
-func groupUseOf(cmd *cobra.Command) groupUse {
-	if cluster, err := cmd.Flags().GetBool("cluster"); err == nil && cluster {
+// groupUse returns how the command that runs treats the group.
+func (s *session) groupUse() groupUse {
+	if s.isForCluster() {
 		return ignoresGroup
 	}
-	if isOfRollouts(cmd) {
-		return showsGroup
-	}
-	if isOfServices(cmd) {
-		return ignoresGroup
-	}
-	switch cmd.Name() {
-	case "lock", "unlock", "status":
-		return quietGroup
-	case "set-max":
-		return keepsDefault
-	case "policy", "history", "reboot", "simulate", "forget":
-		return namesGroup
-	case "restart", "serve", "acquire", "release":
-		return ignoresGroup
-	}
-	return showsGroup
+	return s.declared[s.cmd].Group
+}
+
+// isForCluster reports whether the command has --cluster, and so acts on all groups.
+func (s *session) isForCluster() bool {
+	cluster, err := s.cmd.Flags().GetBool("cluster")
+	return err == nil && cluster
 }
 
 // follow takes from the machine's agent what no flag or variable has set.
-func (s *session) follow(environ []string) (err error) {
-	s.machine, s.agentErr = app.FindMachine(s.cmd.Context(), environ)
+func (s *session) follow(environ []string) error {
+	s.machine = action.Find(s.cmd.Context(), environ)
+	agent := &s.machine.Agent
 	flags := s.cmd.Flags()
-	if use := groupUseOf(s.cmd); use != keepsDefault && use != ignoresGroup {
-		s.usualGroup = s.machine.Group
+	if use := s.groupUse(); use != keepsDefault && use != ignoresGroup {
+		s.usualGroup = agent.Machine.Group
 	}
-	s.prefixFlag = cmp.Or(s.prefixFlag, s.machine.Prefix)
+	s.prefixFlag = cmp.Or(s.prefixFlag, agent.Store.Prefix)
 	if !flags.Changed("timeout") {
-		s.client.Timeout = s.machine.Timeout
+		s.client.Timeout = agent.Store.Timeout
 	}
 	if flags.Changed("credentials") && s.client.Credentials == "" {
 		s.warn("--credentials is empty, so the default applies; on a member, that is the secret")
@@ -79,16 +71,29 @@ func (s *session) follow(environ []string) (err error) {
 	if !s.namesAccess() {
 		s.client.Credentials = environment.Folder(environ)
 	}
-	hasOwnAccess := s.client.Credentials != "" || s.client.SecretFile != ""
-	takesEndpoints := !hasOwnAccess && !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, s.machine.Endpoints)
-	if takesEndpoints {
-		s.client.Endpoints = s.machine.Endpoints
-	}
-	if s.withheld, err = s.machine.CompleteLogin(&s.client, flags.Changed("endpoint")); err != nil {
+	return s.completeLogin()
+}
+
+// completeLogin finds the endpoints for the caller's own credentials. A caller who has none gets those of the agent.
+func (s *session) completeLogin() (err error) {
+	flags := s.cmd.Flags()
+	if s.client.Credentials != "" || s.client.SecretFile != "" {
+		if !flags.Changed("endpoint") {
+			s.client.Endpoints, err = s.machine.EndpointsFor(&s.client)
+		}
 		return s.explain("logging in", err)
 	}
+
+	ofAgent := s.machine.Agent.Store.Endpoints
+	takesEndpoints := !flags.Changed("endpoint") && !slices.Equal(s.client.Endpoints, ofAgent)
 	if takesEndpoints {
-		return environment.SetBy(flags, "endpoint", strings.Join(s.machine.Endpoints, ","), s.endpointOrigin())
+		s.client.Endpoints = ofAgent
+	}
+	s.withheld = s.machine.LendCredentials(&s.client)
+
+	// An error about the endpoints must say where they are from, which depends on the credentials.
+	if takesEndpoints {
+		return environment.SetBy(flags, "endpoint", strings.Join(ofAgent, ","), s.endpointOrigin())
 	}
 	return nil
 }
@@ -96,7 +101,7 @@ func (s *session) follow(environ []string) (err error) {
 // endpointOrigin names the place where an operator changes the endpoints of this machine.
 func (s *session) endpointOrigin() string {
 	if s.client.Credentials != "" {
-		if folder, err := credentials.Read(s.client.Credentials); err == nil && slices.Equal(folder.Endpoints, s.machine.Endpoints) {
+		if folder, err := credentials.Read(s.client.Credentials); err == nil && slices.Equal(folder.Endpoints, s.machine.Agent.Store.Endpoints) {
 			return filepath.Join(s.client.Credentials, credentials.EndpointsFile)
 		}
 	}
@@ -131,10 +136,10 @@ func (s *session) applicableVariables(environ []string) []string {
 // checkSettings reports settings of the agent that could not be read. A command that changes the machine's group, or
 // takes the machine down, does not guess the group. unlock still tries, since it releases only the slot of its machine.
 func (s *session) checkSettings(doing string) error {
-	if s.agentErr == nil {
+	if s.machine.AgentErr == nil {
 		return nil
 	}
-	why := "cannot use the settings of locksmithd: " + strings.ReplaceAll(s.agentErr.Error(), "\n", "; ")
+	why := "cannot use the settings of locksmithd: " + strings.ReplaceAll(s.machine.AgentErr.Error(), "\n", "; ")
 	changesGroup := s.cmd.GroupID == "change" && s.usualGroup != "" && s.cmd.Name() != "unlock"
 	needsGroup := s.cmd.Name() == "restart" && !s.cmd.Flags().Changed("release") || changesGroup ||
 		isOfRollouts(s.cmd) && s.cmd.Name() == "start"
@@ -145,17 +150,13 @@ func (s *session) checkSettings(doing string) error {
 	return nil
 }
 
-func (s *session) warn(format string, args ...any) {
-	fmt.Fprintf(s.cmd.ErrOrStderr(), "Warning: "+format+"\n", args...)
-}
-
 // announceGroup says on standard error which group a command acts on, if its output does not.
 func (s *session) announceGroup() {
-	use, own := groupUseOf(s.cmd), s.machine.Group
+	use, own := s.groupUse(), s.machine.Agent.Machine.Group
 	switch {
 	case s.missesOwnGroup():
 		s.warn("%s acts on group %s, but this machine is in group %s. For that one, run: %s",
-			s.cmd.Name(), s.groupName(), own, s.fleet().CommandFor(own))
+			s.cmd.Name(), s.groupName(), own, s.commandFor(own))
 	case use == namesGroup, use.isOfCoreOS() && logging.IsTerminal(s.cmd.ErrOrStderr()):
 		fmt.Fprintf(s.cmd.ErrOrStderr(), "Group %s\n", s.groupName())
 	}
@@ -163,17 +164,14 @@ func (s *session) announceGroup() {
 
 // missesOwnGroup reports whether a command keeps the default group, although this machine has another.
 func (s *session) missesOwnGroup() bool {
-	own := s.machine.Group
-	return groupUseOf(s.cmd) == keepsDefault && s.groupFlag == "" && own != "" && own != s.groupName()
+	own := s.machine.Agent.Machine.Group
+	return s.groupUse() == keepsDefault && s.groupFlag == "" && own != "" && own != s.groupName()
 }
-
-// nameTimeout limits a check of the name that only leads to a warning.
-const nameTimeout = 2 * time.Second
 
 // checkGroupName keeps commands that take a slot from creating a group whose name is a mistake. Those that set a policy
 // create it, with a warning.
 func (s *session) checkGroupName() error {
-	if app.IsUnitGroup(s.groupName()) {
+	if restart.IsGroup(s.groupName()) {
 		return nil
 	}
 	check := func(ctx context.Context) error {
@@ -191,29 +189,11 @@ func (s *session) checkGroupName() error {
 			return err
 		}
 	case "set-max", "policy", "pause", "plan":
-		ctx, cancel := context.WithTimeout(s.cmd.Context(), min(nameTimeout, s.client.Timeout))
+		ctx, cancel := context.WithTimeout(s.cmd.Context(), min(warningTimeout, s.client.Timeout))
 		defer cancel()
 		if warning, _ := s.group.CheckName(ctx); warning != "" { // the command itself reports a store that does not answer
 			s.warn("%s", warning)
 		}
 	}
 	return nil
-}
-
-// warnIfEmpty warns of a group without machines: its name may be wrong. Without an answer it says nothing.
-//
-// Scripts that take slots by hand need no agents, and may treat every output as an error. So their commands warn only
-// if other groups have agents. If they take or release a slot, or choose their group, they also need a terminal or a
-// machine with an agent for that.
-func (s *session) warnIfEmpty() {
-	use := groupUseOf(s.cmd)
-	if use == ignoresGroup || s.missesOwnGroup() { // announceGroup has warned of the latter
-		return
-	}
-	s.fleet().WarnOfInstances(s.cmd.Context())
-	isScript := use.isOfCoreOS() && !s.machine.HasSettings && !logging.IsTerminal(s.cmd.ErrOrStderr())
-	isDeliberate := s.groupFlag != "" || s.cmd.Name() == "lock" || s.cmd.Name() == "unlock"
-	if !isScript || !isDeliberate {
-		s.fleet().WarnIfEmpty(s.cmd.Context(), use.isOfCoreOS())
-	}
 }

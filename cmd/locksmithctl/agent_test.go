@@ -50,8 +50,8 @@ func TestCredentialsOfTheAgent(t *testing.T) {
 		if err := s.cmd.ParseFlags(strings.Fields(test.args)); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.follow([]string{"LOCKSMITHD_CONFIG=" + dir + "/agent.yaml", "RUNTIME_DIRECTORY=" + agentless(t), test.variable}); err != nil || s.agentErr != nil {
-			t.Fatal(err, s.agentErr)
+		if err := s.follow([]string{"LOCKSMITHD_CONFIG=" + dir + "/agent.yaml", "RUNTIME_DIRECTORY=" + agentless(t), test.variable}); err != nil || s.machine.AgentErr != nil {
+			t.Fatal(err, s.machine.AgentErr)
 		}
 		got := s.client
 		got.Endpoints, got.Timeout = nil, 0

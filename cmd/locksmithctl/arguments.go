@@ -6,18 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// explainArguments makes each command below cmd say which argument is wrong, where cobra would only count them.
-// A command that has others below it keeps cobra's error about an unknown command.
-func explainArguments(cmd *cobra.Command) {
-	for _, sub := range cmd.Commands() {
-		explainArguments(sub)
-	}
-	if cmd.Args != nil && !cmd.HasSubCommands() {
-		cmd.Args = explained(cmd.Args)
-	}
-}
-
-// explained rewords the errors of a check that counts arguments.
+// explained rewords the errors of a check that counts arguments, so that they say which argument is wrong.
 func explained(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		accepted := len(args)

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -55,9 +57,10 @@ func flagWords(f *pflag.Flag, value string) []string {
 	return []string{flag + "=" + value}
 }
 
-// otherCommand returns the command line of another command for the same store and group.
-func (s *session) otherCommand(words ...string) string {
-	other := s.fleet()
-	other.Command = s.commandLine(words...)
-	return other.CommandFor(s.groupName())
+// commandFor returns the command line that repeats this command for a group. Words, if any, replace the command.
+func (s *session) commandFor(group string, words ...string) string {
+	return line.Printable("locksmithctl --group " + input.ShellWord(group) + " " + cmp.Or(s.commandLine(words...), "COMMAND"))
 }
+
+// otherCommand returns the command line of another command for the same store and group.
+func (s *session) otherCommand(words ...string) string { return s.commandFor(s.groupName(), words...) }

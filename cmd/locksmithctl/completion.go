@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"io"
 	"maps"
 	"math"
@@ -13,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -31,14 +30,14 @@ func (s *session) completeFlags(root *cobra.Command) {
 
 // completeMachines completes the first argument with machines of the group: by
 // name and, after the first character, also by id.
-func (s *session) completeMachines(wanted func(app.Candidate) bool) cobra.CompletionFunc {
+func (s *session) completeMachines(wanted func(*plan.Machine) bool) cobra.CompletionFunc {
 	return s.complete(1, func(snapshot *slots.Snapshot, typed string) (found []string) {
-		for _, m := range app.Candidates(snapshot, s.groupName()) {
-			if !wanted(m) {
+		for _, m := range plan.Of(snapshot, s.groupName(), time.Now()).Machines {
+			if !wanted(&m) {
 				continue
 			}
-			found = append(found, m.Name)
-			if typed != "" && m.ID != m.Name {
+			found = append(found, m.Name())
+			if typed != "" && m.ID != m.Name() {
 				found = append(found, m.ID)
 			}
 		}
@@ -58,8 +57,8 @@ func (s *session) complete(maxArgs int, list func(snapshot *slots.Snapshot, type
 		ctx, stop := diagnose.UntilRefused(cmd.Context(), s.client.Endpoints, 0)
 		defer stop()
 		cmd.SetContext(ctx)
-		_ = s.ask(cmd, "completing", func(ctx context.Context) error { // after an error there are no suggestions
-			snapshot, err := s.group.Snapshot(ctx)
+		_ = s.newRequest(cmd, args, "completing").callGroup(func(r request) error { // after an error there are no suggestions
+			snapshot, err := s.group.Snapshot(r.Ctx)
 			if err == nil {
 				found = list(snapshot, typed)
 			}
@@ -71,4 +70,4 @@ func (s *session) complete(maxArgs int, list func(snapshot *slots.Snapshot, type
 	}
 }
 
-func anyMachine(app.Candidate) bool { return true }
+func anyMachine(*plan.Machine) bool { return true }

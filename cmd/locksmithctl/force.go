@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // onlyOnCommandLine is the annotation of a flag that has no environment variable.
@@ -12,9 +12,10 @@ const onlyOnCommandLine = "only-on-command-line"
 
 // addForce adds the --force of a command that takes a machine down. It holds for one call. As a variable it would stay in a
 // profile or a unit, and turn the protection off for good.
-func addForce(cmd *cobra.Command, force *bool, usage string) {
-	cmd.Flags().BoolVar(force, "force", false, usage)
-	_ = cmd.Flags().SetAnnotation("force", onlyOnCommandLine, []string{"true"}) // the flag exists
+func addForce(f *pflag.FlagSet, usage string) *bool {
+	force := f.Bool("force", false, usage)
+	_ = f.SetAnnotation("force", onlyOnCommandLine, []string{"true"}) // the flag exists
+	return force
 }
 
 // withoutForce returns environ without the variable that would set the flag of addForce.

@@ -7,11 +7,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/cmd/internal/help"
 	"github.com/coordd/coordd/cmd/internal/logging"
-	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/restart"
 )
 
 // A command may name a machine of another group than its own. If it only reads, it follows the machine. If it changes
@@ -19,7 +21,7 @@ import (
 
 // namedHosts returns the machines that the command looks for in its group.
 func (s *session) namedHosts() []string {
-	if app.IsUnitGroup(s.groupName()) { // machines of all groups take its slots
+	if restart.IsGroup(s.groupName()) { // machines of all groups take its slots
 		return nil
 	}
 	switch strings.TrimPrefix(s.cmd.CommandPath(), s.cmd.Root().Name()+" ") {
@@ -34,24 +36,24 @@ func (s *session) namedHosts() []string {
 }
 
 // locateHosts returns the location of each of namedHosts. It only leads to advice, so it returns nil without an answer.
-func (s *session) locateHosts() (found []app.Location) {
+func (s *session) locateHosts() (found []plan.Location) {
 	if len(s.namedHosts()) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.cmd.Context(), min(nameTimeout, s.client.Timeout))
+	ctx, cancel := context.WithTimeout(s.cmd.Context(), min(warningTimeout, s.client.Timeout))
 	defer cancel()
 	snapshot, err := s.group.Snapshot(ctx)
 	if err != nil {
 		return nil
 	}
 	for _, host := range s.namedHosts() {
-		found = append(found, app.Locate(snapshot, host))
+		found = append(found, plan.Locate(snapshot, host, time.Now()))
 	}
 	return found
 }
 
 // groupsFor returns the groups in which the command would find a machine.
-func (s *session) groupsFor(at app.Location) []string {
+func (s *session) groupsFor(at plan.Location) []string {
 	switch {
 	case len(at.Homes) > 1 && slices.Contains(at.Homes, s.groupName()): // the other machines only share its name
 		return at.Homes
@@ -69,7 +71,7 @@ func (s *session) groupsFor(at app.Location) []string {
 
 // adviseOnGroup says where the named machines are, and how to repeat the command there. It returns "" if none of them is
 // in another group. found is from locateHosts.
-func (s *session) adviseOnGroup(found []app.Location) string {
+func (s *session) adviseOnGroup(found []plan.Location) string {
 	const maxShown = 10
 	var elsewhere []string
 	hostsIn := map[string]int{}
@@ -88,7 +90,7 @@ func (s *session) adviseOnGroup(found []app.Location) string {
 	var commands []string
 	for _, group := range slices.Sorted(maps.Keys(hostsIn)) {
 		if hostsIn[group] == len(found) && len(commands) < maxShown {
-			commands = append(commands, s.fleet().CommandFor(group))
+			commands = append(commands, s.commandFor(group))
 		}
 	}
 	where := line.Printable(fmt.Sprintf("The command is for group %s, but %s.", s.groupName(), line.Few(elsewhere, ", ", maxShown)))
@@ -100,12 +102,12 @@ func (s *session) adviseOnGroup(found []app.Location) string {
 
 // inOtherGroup returns the failure of a command with the advice of adviseOnGroup, or nil if there is no such advice.
 func (s *session) inOtherGroup(doing string, err error) *failure {
-	advice := s.adviseOnGroup(s.locateHosts())
-	if advice == "" {
+	hint := s.adviseOnGroup(s.locateHosts())
+	if hint == "" {
 		return nil
 	}
 	failed, _ := errors.AsType[*failure](s.explain(doing, err))
-	failed.hint = advice
+	failed.hint = hint
 	return failed
 }
 
@@ -129,43 +131,18 @@ func (s *session) warnOfStranger(undo string) {
 	if len(found) == 0 || slices.Contains(found[0].Homes, s.groupName()) {
 		return
 	}
-	advice := s.adviseOnGroup(found)
+	hint := s.adviseOnGroup(found)
 	switch {
-	case advice != "":
+	case hint != "":
 	case isMistake, isPerson:
-		advice = s.adviseOnListing()
+		hint = s.adviseOnListing()
 	default:
 		return
 	}
-	s.warn("%q is taken for the id of a machine, although no agent of group %s has that name.\n%s", hosts[0], s.groupName(), advice)
+	s.warn("%q is taken for the id of a machine, although no agent of group %s has that name.\n%s", hosts[0], s.groupName(), hint)
 	if !s.dryRun {
 		fmt.Fprintf(s.cmd.ErrOrStderr(), "To undo this %s, run: %s\n", s.cmd.Name(), s.otherCommand(undo, hosts[0]))
 	}
 }
 
 func (s *session) searchesAllGroups() bool { return s.cmd.Name() == "explain" && s.groupFlag == "" }
-
-// explainAnywhere explains a machine of the session's group or, unless that group was chosen, of the one group that has it.
-func (s *session) explainAnywhere(ctx context.Context, host string) (*app.Result, error) {
-	result, errHere := s.fleet().Explain(ctx, host)
-	if !s.searchesAllGroups() {
-		return result, errHere
-	}
-	snapshot, err := s.group.Snapshot(ctx)
-	if err != nil {
-		return result, errHere
-	}
-	at := app.Locate(snapshot, host)
-	groups := s.groupsFor(at)
-	if len(groups) == 0 && errHere != nil {
-		groups = at.Similar
-	}
-	if len(groups) != 1 || groups[0] == s.groupName() || slices.Contains(at.Slots, s.groupName()) {
-		return result, errHere
-	}
-	s.usualGroup = groups[0]
-	if err := s.openGroup(); err != nil {
-		return nil, err
-	}
-	return s.fleet().Explain(ctx, host)
-}

@@ -4,15 +4,17 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // followsNamedMachine reports whether the command is a lock or an unlock that names a machine, and no group. It then acts on the
 // group of that machine, because a slot in any other group would keep none of its neighbours up.
 func (s *session) followsNamedMachine() bool {
-	return groupUseOf(s.cmd) == quietGroup && s.groupFlag == "" && len(s.namedHosts()) > 0
+	return s.groupUse() == quietGroup && s.groupFlag == "" && len(s.namedHosts()) > 0
 }
 
 // enterGroupOfNamedMachine moves the session to the group of the named machine. It stays in its own group if that has the
@@ -27,7 +29,7 @@ func (s *session) enterGroupOfNamedMachine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	at := app.Locate(snapshot, name)
+	at := plan.Locate(snapshot, name, time.Now())
 	if len(at.Homes) == 0 || slices.Contains(at.Homes, s.groupName()) {
 		return nil
 	}
@@ -39,7 +41,7 @@ func (s *session) enterGroupOfNamedMachine(ctx context.Context) error {
 	if s.cmd.Name() == "unlock" { // it may find a default lock, and otherwise gives the same advice
 		return nil
 	}
-	return &app.Error{Text: "several groups have a machine of that name", Hint: s.adviseOnGroup([]app.Location{at})}
+	return &advice.Error{Text: "several groups have a machine of that name", Hint: s.adviseOnGroup([]plan.Location{at})}
 }
 
 // isIDInGroup reports whether an agent of the session's group has this machine ID or, for unlock, a slot of the group.

@@ -16,7 +16,6 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/plain"
-	"github.com/coordd/coordd/locksmith/app"
 )
 
 // Exit codes. Success is 0.
@@ -31,10 +30,6 @@ const (
 	exitRolloutEnded  = 5 // canceled or expired
 	exitRolloutGoesOn = 6
 )
-
-var outcomeCodes = map[app.Outcome]int{
-	app.Failed: exitRolloutFailed, app.Stuck: exitRolloutStuck, app.Ended: exitRolloutEnded, app.GoesOn: exitRolloutGoesOn,
-}
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)

@@ -1,18 +1,16 @@
 package main
 
 import (
-	"context"
-	"fmt"
-	"os"
-	"os/user"
-
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
-func newPauseCommand(s *session) *cobra.Command {
+func pauseCommand(f *pflag.FlagSet) command {
 	var reason string
 	var cluster bool
-	cmd := s.command(&cobra.Command{
+	f.StringVar(&reason, "reason", "", "reason, shown to waiting machines")
+	f.BoolVar(&cluster, "cluster", false, "pause all groups")
+	return command{
 		Use:   "pause --reason WHY",
 		Short: "Stop the reboots of a group, or of all, until resume",
 		Long: `pause stops granting slots, also for restarts on the group's machines. An agent that holds a slot and
@@ -20,21 +18,28 @@ has not yet asked logind undrains its machine and releases the slot. All waiting
 Other holders continue, and so do other groups unless you give --cluster; pause names both.`,
 		Example: `  locksmithctl pause --reason 'the new kernel does not boot'
   locksmithctl pause --cluster --reason 'network maintenance'`,
-		Args: cobra.NoArgs,
-	}, "pausing", func(ctx context.Context, _ []string) error {
-		if reason == "" {
-			return &failure{text: "--reason is required, such as --reason 'the new kernel does not boot'."}
-		}
-		return s.print(s.fleet().Pause(ctx, cluster, reason))
-	})
-	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown to waiting machines")
-	cmd.Flags().BoolVar(&cluster, "cluster", false, "pause all groups")
-	return cmd
+		Doing: "pausing",
+		Needs: needsOperatorIf(func() bool { return cluster }),
+		Args:  cobra.NoArgs,
+		Ask: func(r request) (result, error) {
+			if reason == "" {
+				return result{}, &failure{text: "--reason is required, such as --reason 'the new kernel does not boot'."}
+			}
+			paused, err := r.actions().Pause(r.Ctx, cluster, reason)
+			if err != nil {
+				return result{}, err
+			}
+
+			r.warnOfEach(paused.Warnings)
+			return r.did(paused, "Would pause", "Paused", r.scopeName()+"."), nil
+		},
+	}
 }
 
-func newResumeCommand(s *session) *cobra.Command {
+func resumeCommand(f *pflag.FlagSet) command {
 	var cluster bool
-	cmd := s.command(&cobra.Command{
+	f.BoolVar(&cluster, "cluster", false, "end the pause of the whole cluster; pauses of single groups remain")
+	return command{
 		Use:   "resume",
 		Short: "Allow reboots again",
 		Long: `resume ends a pause, started by an operator or by the circuit breaker. It also resets the breaker's
@@ -42,25 +47,32 @@ count of failed returns. Machines that are not healthy after their reboot keep t
 plan.`,
 		Example: `  locksmithctl resume
   locksmithctl resume --cluster`,
-		Args: cobra.NoArgs,
-	}, "resuming", func(ctx context.Context, _ []string) error {
-		return s.print(s.fleet().Resume(ctx, cluster))
-	})
-	cmd.Flags().BoolVar(&cluster, "cluster", false, "end the pause of the whole cluster; pauses of single groups remain")
-	return cmd
+		Doing: "resuming",
+		Needs: needsOperatorIf(func() bool { return cluster }),
+		Args:  cobra.NoArgs,
+		Ask: func(r request) (result, error) {
+			was, err := r.actions().Resume(r.Ctx, cluster)
+			if err != nil {
+				return result{}, err
+			}
+
+			r.remark(was.Remarks)
+			what := r.scopeName()
+			if !was.HasEffect() {
+				return say(was, "%s is not paused.\n", what), nil
+			}
+			if was.Pause == nil {
+				what += ", which is not paused: this only resets its count of failed returns"
+			}
+			return r.did(was, "Would resume", "Resumed", what+"."), nil
+		},
+	}
 }
 
-// operator returns who runs the command: the user and the host.
-func operator() string {
-	name := "uid " + fmt.Sprint(os.Getuid())
-	if u, err := user.Current(); err == nil {
-		name = u.Username
+// scopeName names what the command acts on, in a sentence.
+func (s *session) scopeName() string {
+	if s.isForCluster() {
+		return "the cluster"
 	}
-	if sudo := os.Getenv("SUDO_USER"); sudo != "" {
-		name = sudo
-	}
-	if host, err := os.Hostname(); err == nil {
-		name += "@" + host
-	}
-	return name
+	return "group " + s.group.Name()
 }

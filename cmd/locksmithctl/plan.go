@@ -1,14 +1,18 @@
 package main
 
 import (
-	"context"
+	"io"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/locksmith/operator/render"
 )
 
-func newPlanCommand(s *session) *cobra.Command {
+func planCommand(f *pflag.FlagSet) command {
 	var all bool
-	cmd := s.command(&cobra.Command{
+	f.BoolVar(&all, "all", false, "also list machines that need no reboot")
+	return command{
 		Use:   "plan",
 		Short: "Show which machines are down, next or waiting, and why",
 		Long: `plan shows the machines of a group in the order in which they reboot, and what each waits for:
@@ -30,10 +34,16 @@ func newPlanCommand(s *session) *cobra.Command {
 Above the table, plan names the restarts on machines without an agent, and the groups of their slots.`,
 		Example: `  locksmithctl plan
   locksmithctl --group web plan --all -o json`,
-		Args: cobra.NoArgs,
-	}, "making the plan", func(ctx context.Context, _ []string) error {
-		return s.print(s.fleet().Plan(ctx, all))
-	})
-	cmd.Flags().BoolVar(&all, "all", false, "also list machines that need no reboot")
-	return cmd
+		Doing: "making the plan",
+		Args:  cobra.NoArgs,
+		Ask: func(r request) (result, error) {
+			p, err := r.reports().Plan(r.Ctx, r.group)
+			if err != nil {
+				return result{}, err
+			}
+
+			r.warnIfFull()
+			return result{JSON: p, Text: func(w io.Writer) { render.Plan(w, p, all) }}, nil
+		},
+	}
 }

@@ -1,13 +1,14 @@
 package main
 
 import (
-	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/locksmith/operator/render"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -59,11 +60,15 @@ func policyFlags(f *pflag.FlagSet) (apply func(*slots.Policy) (given bool)) {
 // seconds rounds up, so that a short time does not become 0.
 func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
 
-func newPolicyCommand(s *session) *cobra.Command {
-	var apply func(*slots.Policy) bool
-	var applySchedule func(*slots.Schedule) bool
+func policyCommand(f *pflag.FlagSet) command {
+	apply, applySchedule := policyFlags(f), scheduleFlags(f)
 	var cluster bool
-	cmd := s.command(&cobra.Command{
+	f.BoolVar(&cluster, "cluster", false, "limits of all groups together")
+	change := func(p *slots.Policy, schedule *slots.Schedule) (given bool) {
+		setsLimits, setsSchedule := apply(p), applySchedule(schedule)
+		return setsLimits || setsSchedule
+	}
+	return command{
 		Use:   "policy",
 		Short: "Show or change the limits and windows of the group",
 		Long: `policy shows the limits of the group. Flags change them; other limits stay as they are. --cluster
@@ -97,43 +102,50 @@ and 'reboot'. The days are as in locksmithd's settings, and the time zone is req
   locksmithctl policy --window 'Sat,Sun 02:00 3h Europe/Berlin' --pause-between 10m
   locksmithctl policy --rollouts-only
   locksmithctl policy --cluster --zones 1`,
-		Args: cobra.NoArgs,
-	}, "setting the policy", func(ctx context.Context, _ []string) error {
-		if !cluster { // it has no schedule
-			s.sayPeriods(applySchedule)
-		}
-		return s.print(s.fleet().Policy(ctx, cluster, func(p *slots.Policy, schedule *slots.Schedule) bool {
-			setsLimits, setsSchedule := apply(p), applySchedule(schedule)
-			return setsLimits || setsSchedule
-		}))
-	})
-	apply, applySchedule = policyFlags(cmd.Flags()), scheduleFlags(cmd.Flags())
-	cmd.Flags().BoolVar(&cluster, "cluster", false, "limits of all groups together")
-	return cmd
+		Doing: "setting the policy",
+		Group: namesGroup,
+		Needs: needsOperatorIf(func() bool { return change(&slots.Policy{}, &slots.Schedule{}) }),
+		Args:  cobra.NoArgs,
+		Ask: func(r request) (result, error) {
+			if !cluster { // it has no schedule
+				r.sayPeriods(applySchedule)
+			}
+			p, err := r.actions().ChangePolicy(r.Ctx, cluster, change)
+			if err != nil {
+				return result{}, err
+			}
+
+			r.remark(p.Remarks)
+			return result{JSON: p, Text: func(w io.Writer) { render.Policy(w, &p.Policy, &p.Schedule, cluster) }}, nil
+		},
+	}
 }
 
-func newSetMaxCommand(s *session) *cobra.Command {
-	return s.command(&cobra.Command{
-		Use:   "set-max N",
-		Short: "Set how many machines may hold a slot at the same time",
-		Long: fmt.Sprintf(`set-max sets how many machines may hold a slot at the same time, 0 to %d. 0 stops all
+var setMaxCommand = command{
+	Use:   "set-max N",
+	Short: "Set how many machines may hold a slot at the same time",
+	Long: fmt.Sprintf(`set-max sets how many machines may hold a slot at the same time, 0 to %d. 0 stops all
 reboots, as a pause does. Above 0, machines that already hold a slot keep it.`, slots.MaxSlots),
-		Example: `  locksmithctl set-max 2
+	Example: `  locksmithctl set-max 2
   locksmithctl --group web set-max 0`,
-		Args: cobra.MaximumNArgs(1),
-	}, "setting maximum value", func(ctx context.Context, args []string) error {
-		if len(args) == 0 {
-			return &failure{text: "New maximum value must be set."}
+	Doing: "setting maximum value",
+	Group: keepsDefault,
+	Needs: needsOperator,
+	Args:  cobra.MaximumNArgs(1),
+	Ask: func(r request) (result, error) {
+		if len(r.Args) == 0 {
+			return result{}, &failure{text: "New maximum value must be set."}
 		}
-		count, err := input.Count(args[0])
+		count, err := input.Count(r.Args[0])
 		if err != nil || count > slots.MaxSlots {
-			return &failure{text: "Invalid maximum value: " + args[0]}
+			return result{}, &failure{text: "Invalid maximum value: " + r.Args[0]}
 		}
+
 		n := int(count)
-		old, err := s.group.SetMax(ctx, n)
+		old, err := r.group.SetMax(r.Ctx, n)
 		if err != nil {
-			return err
+			return result{}, err
 		}
-		return s.say(map[string]int{"old_max": old, "max": n}, "Old-Max: %d\nMax: %d\n", old, n)
-	})
+		return say(map[string]int{"old_max": old, "max": n}, "Old-Max: %d\nMax: %d\n", old, n), nil
+	},
 }

@@ -5,14 +5,16 @@ import (
 	"errors"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/action"
 )
 
-func newRebootCommand(s *session) *cobra.Command {
+func rebootCommand(f *pflag.FlagSet) command {
 	var reason string
-	var force bool
-	cmd := &cobra.Command{
+	f.StringVar(&reason, "reason", "", "reason, shown in the history")
+	force := addForce(f, "skip the drain, and only warn of blockers; shown in the history, and has no variable")
+	return command{
 		Use:   "reboot",
 		Short: "Take a slot for this machine and reboot it",
 		Long: `reboot takes a slot for this machine, and has locksmithd drain and reboot it now. It obeys the limits
@@ -30,47 +32,61 @@ After the reboot locksmithd releases the slot when the machine is healthy. Witho
 'systemctl reboot': the machine still has its slot.`,
 		Example: `  locksmithctl reboot
   locksmithctl reboot --reason 'a new disk' --dry-run`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if s.euid() != 0 && !s.dryRun {
+		Doing:     "locking",
+		LinuxOnly: true,
+		Group:     namesGroup,
+		Args:      cobra.NoArgs,
+		Check: func(r request) error {
+			if r.euid() != 0 && !r.dryRun {
 				return &failure{text: "Must be root to initiate reboot."}
 			}
-			return s.connected(cmd, "locking", func() error {
-				s.warnIfEmpty()
-				fleet := s.fleet()
-				fleet.Force = force
-				result, err := s.machine.Reboot(cmd.Context(), fleet, reason)
-				if errors.Is(err, app.ErrNotRebooted) {
-					return s.explain("rebooting", err)
-				}
-				return s.print(result, err)
-			})
+			return nil
+		},
+		Run: func(r request) error {
+			r.machine.Force = *force
+			return r.connect(func(r request) error { return reboot(r, reason) })
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "reason, shown in the history")
-	addForce(cmd, &force, "skip the drain, and only warn of blockers; shown in the history, and has no variable")
-	return cmd
 }
 
-func newSendNeedRebootCommand(s *session) *cobra.Command {
-	return &cobra.Command{
-		Use:   "send-need-reboot",
-		Short: "Request a reboot from the agent of this machine",
-		Long: `send-need-reboot sends update_engine's signal that an update needs a reboot. locksmithd receives it if
+func reboot(r request, reason string) error {
+	r.warnIfEmpty()
+
+	m := r.connectedMachine()
+	slot, err := m.Reboot(r.Ctx, caller(), reason)
+	if err != nil {
+		err = m.ExplainReboot(err)
+		if errors.Is(err, action.ErrNotRebooted) { // other errors are about the slot, and begin with "Error locking"
+			return r.explain("rebooting", err)
+		}
+		return err
+	}
+
+	if r.dryRun {
+		return r.print(say(slot.Record, "%s", m.DescribeReboot(slot)))
+	}
+	return r.print(r.locked(slot))
+}
+
+var sendNeedRebootCommand = command{
+	Use:   "send-need-reboot",
+	Short: "Request a reboot from the agent of this machine",
+	Long: `send-need-reboot sends update_engine's signal that an update needs a reboot. locksmithd receives it if
 triggers.update_engine is true, and remembers it until it ends. The command does not know whether an
 agent received the signal. It needs root.`,
-		Example: `  locksmithctl send-need-reboot`,
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if s.dryRun {
-				return s.say(map[string]bool{"sent": false}, "Would request a reboot.\n")
-			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), s.client.Timeout)
-			defer cancel()
-			if err := app.SendNeedReboot(ctx); err != nil {
-				return &failure{text: "Error sending need-reboot: " + err.Error()}
-			}
-			return s.say(map[string]bool{"sent": true}, "")
-		},
-	}
+	Example:   `  locksmithctl send-need-reboot`,
+	LinuxOnly: true,
+	Args:      cobra.NoArgs,
+	Run: func(r request) error {
+		if r.dryRun {
+			return r.print(say(map[string]bool{"sent": false}, "Would request a reboot.\n"))
+		}
+
+		ctx, cancel := context.WithTimeout(r.Ctx, r.client.Timeout)
+		defer cancel()
+		if err := action.SendNeedReboot(ctx); err != nil {
+			return &failure{text: "Error sending need-reboot: " + err.Error()}
+		}
+		return r.print(silent(map[string]bool{"sent": true}))
+	},
 }

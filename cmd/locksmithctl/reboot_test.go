@@ -5,13 +5,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/coordd/coordd/coordd/coorddtest"
 )
 
-// The tests with a logind are in locksmith/app. These are for what the command adds.
+// The tests with a logind are in locksmith/action. These are for what the command adds.
 
 func TestRebootNeedsRoot(t *testing.T) {
-	cmd := newRebootCommand(&session{euid: func() int { return 1000 }})
+	s := &session{euid: func() int { return 1000 }, declared: map[*cobra.Command]command{}}
+	cmd := s.build(withFlags(rebootCommand), command{})
 	if f, ok := errors.AsType[*failure](cmd.RunE(cmd, nil)); !ok || f.text != "Must be root to initiate reboot." {
 		t.Errorf("the failure is %v, want one that asks for root", f)
 	}

@@ -12,16 +12,26 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/action"
+	"github.com/coordd/coordd/locksmith/restart"
+	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/recipes/human"
 )
 
-func newRestartCommand(s *session) *cobra.Command {
-	var c app.RestartRequest
+func restartCommand(f *pflag.FlagSet) command {
+	var c restart.Config
 	var check string
 	var release bool
-	cmd := &cobra.Command{
+	f.DurationVar(&c.Wait, "wait", time.Hour, "longest wait for a slot")
+	f.DurationVar(&c.StableFor, "stable-for", 10*time.Second, "how long the unit must stay active")
+	f.DurationVar(&c.Deadline, "deadline", 10*time.Minute, "time for the restart, --stable-for and --check together")
+	f.StringVar(&check, "check", "", `command that must exit with 0, repeated until --deadline; split at spaces, or a list: [/bin/sh, -c, "a | b"]`)
+	f.StringVar(&c.Zone, "zone", "", "failure domain of this machine, if the policy limits zones (default the agent's)")
+	f.StringVar(&c.Member, "member", "", "member of the store that this restart stops: its name, auto for the one on this machine, or none (default: restart finds out)")
+	f.BoolVar(&release, "release", false, "restart nothing; clean up after a killed restart of the unit")
+	return command{
 		Use:   "restart UNIT",
 		Short: "Restart a systemd unit when it is this machine's turn",
 		Long: `restart waits for a slot, restarts the systemd unit UNIT on this machine, waits until the unit has
@@ -61,74 +71,115 @@ Exit codes:
 		Example: `  locksmithctl restart nginx
   locksmithctl --group web restart nginx --stable-for 1m --check 'curl -fsS http://127.0.0.1/healthz'
   systemctl restart lock-restart@nginx`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := s.followUnitFiles(args[0]); err != nil && !release {
+		LinuxOnly: true,
+		Group:     ignoresGroup,
+		Args:      cobra.ExactArgs(1),
+		Check: func(r request) (err error) {
+			// A mistake in the files or in the check must not prevent the cleanup of --release.
+			if err := r.followUnitFiles(r.Args[0]); err != nil && !release {
 				return err
 			}
-			switch {
-			case c.Wait <= 0:
-				return fmt.Errorf("--wait %v must be above 0", human.Duration(c.Wait))
-			case c.StableFor < 0:
-				return fmt.Errorf("--stable-for %v must not be negative", human.Duration(c.StableFor))
-			case c.Deadline <= c.StableFor:
-				return fmt.Errorf("--deadline %v must be above --stable-for %v", human.Duration(c.Deadline), human.Duration(c.StableFor))
+			if err := checkRestartTimes(&c); err != nil {
+				return err
 			}
-			var err error
-			if c.Check, err = s.parseCheck(check); err != nil && !release {
+			c.Check, err = r.parseCheck(check)
+			if err != nil && !release {
 				return fmt.Errorf("--check: %w", err)
 			}
-			c.Unit, c.IsPrefixGiven = args[0], cmd.Flags().Changed("prefix")
-			s.groupFlag = cmp.Or(s.groupFlag, c.Resolve(cmd.Context()))
-			return s.connected(cmd, "restarting "+c.Unit, func() error { return s.restartFailure(&c, s.restart(&c, release)) })
+			return nil
+		},
+		Run: func(r request) error {
+			unitGroup := action.ResolveUnit(r.Ctx, &c, r.Args[0])
+			r.groupFlag = cmp.Or(r.groupFlag, unitGroup)
+			r.machine.IsPrefixGiven = f.Changed("prefix")
+			r.Doing = "restarting " + c.Unit
+			c.Report = r.reportState
+
+			run := restartUnit
+			if r.dryRun {
+				run = tryRestart
+			} else if release {
+				run = cleanUpRestart
+			}
+			return r.connect(func(r request) error { return r.restartFailure(&c, run(r, &c)) })
 		},
 	}
-	f := cmd.Flags()
-	f.DurationVar(&c.Wait, "wait", time.Hour, "longest wait for a slot")
-	f.DurationVar(&c.StableFor, "stable-for", 10*time.Second, "how long the unit must stay active")
-	f.DurationVar(&c.Deadline, "deadline", 10*time.Minute, "time for the restart, --stable-for and --check together")
-	f.StringVar(&check, "check", "", `command that must exit with 0, repeated until --deadline; split at spaces, or a list: [/bin/sh, -c, "a | b"]`)
-	f.StringVar(&c.Zone, "zone", "", "failure domain of this machine, if the policy limits zones (default the agent's)")
-	f.StringVar(&c.Member, "member", "", "member of the store that this restart stops: its name, auto for the one on this machine, or none (default: restart finds out)")
-	f.BoolVar(&release, "release", false, "restart nothing; clean up after a killed restart of the unit")
-	return cmd
 }
 
-// restart restarts the unit of c, or cleans up after a killed restart.
-func (s *session) restart(c *app.RestartRequest, release bool) error {
-	c.Report = s.reportState
-	ctx := s.cmd.Context()
+func checkRestartTimes(c *restart.Config) error {
 	switch {
-	case s.dryRun:
-		return s.print(s.machine.Restart(ctx, s.fleet(), c))
-	case release:
-		return s.machine.CleanUpRestart(ctx, s.fleet(), c)
+	case c.Wait <= 0:
+		return fmt.Errorf("--wait %v must be above 0", human.Duration(c.Wait))
+	case c.StableFor < 0:
+		return fmt.Errorf("--stable-for %v must not be negative", human.Duration(c.StableFor))
+	case c.Deadline <= c.StableFor:
+		return fmt.Errorf("--deadline %v must be above --stable-for %v", human.Duration(c.Deadline), human.Duration(c.StableFor))
 	}
+	return nil
+}
 
+func restartUnit(r request, c *restart.Config) error {
 	// Without a terminal, the end of an ssh session only closes the output. The next line must not kill a restart that has its slot.
 	brokenPipes := make(chan os.Signal, 1)
 	signal.Notify(brokenPipes, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipes)
 
 	extendTimeout(c.Wait + c.Deadline)
-	_, err := s.machine.Restart(ctx, s.fleet(), c)
-	return err
+	return r.connectedMachine().Restart(r.Ctx, c)
 }
 
-func (s *session) restartFailure(c *app.RestartRequest, err error) error {
+// tryRestart prints what a restart would do now.
+func tryRestart(r request, c *restart.Config) error {
+	slot, err := r.connectedMachine().TryRestart(r.Ctx, c)
+	if errors.Is(err, restart.ErrStandby) {
+		why := restart.StandsBy(c.Unit)
+		return r.print(say(why, "Would do nothing: %s.\n", why))
+	}
+	if err != nil {
+		return err
+	}
+	return r.print(r.locked(slot))
+}
+
+func cleanUpRestart(r request, c *restart.Config) error {
+	return r.connectedMachine().CleanUpRestart(r.Ctx, c)
+}
+
+// restartFailure adds the hint and the exit code to the error of a restart.
+func (s *session) restartFailure(c *restart.Config, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	f := &failure{text: "Error restarting " + c.Unit + ": " + err.Error(), hint: s.withheld}
-	if kept, ok := errors.AsType[*app.Error](err); ok {
-		f.hint = kept.Hint
-	} else if isLoginProblem(err) && !errors.Is(err, app.ErrNoSlot) {
-		f.hint = strings.TrimSpace(s.endpointProblems() + "\n" + s.loginHint())
-	}
-	if errors.Is(err, app.ErrNoSlot) {
+	isLate := errors.Is(err, restart.ErrNoSlot)
+	if isLate {
 		f.code = exitNotAcquired
 	}
+	if errors.Is(err, restart.ErrKept) {
+		f.hint = keptSlotHint(c)
+	} else if !isLate && isLoginProblem(err) {
+		f.hint = strings.TrimSpace(s.endpointProblems() + "\n" + s.loginHint())
+	}
 	return f
+}
+
+// keptSlotHint says how to free the slots of a restart that has failed.
+func keptSlotHint(c *restart.Config) string {
+	hint := "Repair the unit, and repeat the restart here. To let the other machines continue instead, run: " +
+		shell.Unlock(c.Group.Name(), c.Name())
+	if c.Second == nil {
+		return hint
+	}
+
+	var flags []string
+	if c.SecondPrefix != "" {
+		flags = append(flags, "--prefix "+c.SecondPrefix)
+	}
+	if c.Second.Name() != c.Group.Name() {
+		flags = append(flags, "--group "+c.Second.Name())
+	}
+	return hint + "\nThen run that again with " + strings.Join(flags, " ") + "."
 }
 
 // extendTimeout tells systemd, if it started this command for a unit, that the command has

@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/coordd/coordd/cmd/internal/environment"
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/config"
 )
 
 // followUnitFiles sets the flags of restart that lock-restart@ would have. Otherwise a restart by hand would free the slot of a
 // unit that still fails its check.
 func (s *session) followUnitFiles(unit string) error {
-	variables, warnings, err := app.RestartVariables(unit)
+	variables, warnings, err := config.RestartVariables("/", unit)
 	for _, warning := range warnings {
 		s.warn("%s", warning)
 	}
@@ -39,7 +39,13 @@ func (s *session) followUnitFiles(unit string) error {
 
 // parseCheck reads the value of --check, which may be from a variable or a file.
 func (s *session) parseCheck(text string) ([]string, error) {
-	argv, warning, err := app.ParseCheck(text, environment.Origins(s.cmd.Flags(), "--check") != "")
+	isTyped := environment.Origins(s.cmd.Flags(), "--check") == ""
+	if isTyped {
+		return config.ParseCommand(text)
+	}
+
+	// In a stored value, a mistake that skips no part of the check is only a warning.
+	argv, warning, err := config.ParseCheck(text)
 	if warning != "" {
 		s.warn("%sCHECK: %s", variablePrefix, warning)
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/help"
 	"github.com/coordd/coordd/cmd/internal/manpages"
-	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/credentials"
 	"github.com/coordd/coordd/recipes/human"
@@ -51,7 +49,7 @@ Exit codes:
 Errors are text on standard error, also with -o json. Standard output is then empty.`
 
 func newRootCommand(environ []string, args ...string) *cobra.Command {
-	s := &session{euid: os.Geteuid, machine: &app.Machine{}}
+	s := &session{euid: os.Geteuid, declared: map[*cobra.Command]command{}}
 	root := &cobra.Command{
 		Use:   "locksmithctl",
 		Short: "Show and change the reboot slots of a group of machines",
@@ -71,14 +69,20 @@ func newRootCommand(environ []string, args ...string) *cobra.Command {
 	}
 	root.SetVersionTemplate("locksmithctl version {{.Version}}\n")
 	s.bind(root.PersistentFlags())
-	addGroup(root, "look", "Show state:", newStatusCommand(s), newPlanCommand(s), newExplainCommand(s),
-		newWatchCommand(s), newHistoryCommand(s), newSimulateCommand(s))
-	addGroup(root, "change", "Change state:", newLockCommand(s), newUnlockCommand(s), newForgetCommand(s), newSetMaxCommand(s),
-		newRolloutCommand(s), newPolicyCommand(s), newPauseCommand(s), newResumeCommand(s), newHoldCommand(s), newUnholdCommand(s),
-		newMembersCommand(s), linuxOnly(newRebootCommand(s)), linuxOnly(newSendNeedRebootCommand(s)))
-	addGroup(root, "serve", "Serve Zincati:", newServeCommand(s))
-	addGroup(root, "services", "Run, restart and start services:", newServiceCommand(s), linuxOnly(newRestartCommand(s)), newStartSlotCommand(s))
-	explainArguments(root)
+	group := func(id, title string, commands ...command) {
+		var built []*cobra.Command
+		for _, c := range commands {
+			built = append(built, s.build(c, command{Call: request.callGroup}))
+		}
+		help.AddGroup(root, id, title, built...)
+	}
+	group("look", "Show state:", statusCommand, withFlags(planCommand), explainCommand,
+		withFlags(watchCommand), withFlags(historyCommand), withFlags(simulateCommand))
+	group("change", "Change state:", withFlags(lockCommand), withFlags(unlockCommand), withFlags(forgetCommand), setMaxCommand,
+		rolloutCommand, withFlags(policyCommand), withFlags(pauseCommand), withFlags(resumeCommand), withFlags(holdCommand), unholdCommand,
+		membersCommand, withFlags(rebootCommand), sendNeedRebootCommand)
+	group("serve", "Serve Zincati:", withFlags(serveCommand))
+	group("services", "Run, restart and start services:", serviceCommand, withFlags(restartCommand), startSlotCommand)
 	s.completeFlags(root)
 	environment.AddAliases(root)
 	manpages.AddCommand(root)
@@ -156,24 +160,6 @@ func (s *session) clean(args []string) (err error) {
 		}
 	}
 	return nil
-}
-
-// linuxOnly makes a command that needs systemd fail on other systems.
-func linuxOnly(cmd *cobra.Command) *cobra.Command {
-	if runtime.GOOS != "linux" {
-		cmd.RunE = func(*cobra.Command, []string) error {
-			return &failure{text: "Error: " + cmd.Name() + " works only on Linux.", hint: "Run it on the machine that it is meant for."}
-		}
-	}
-	return cmd
-}
-
-func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
-	root.AddGroup(&cobra.Group{ID: id, Title: title})
-	for _, c := range commands {
-		c.GroupID = id
-		root.AddCommand(c)
-	}
 }
 
 func (s *session) bind(f *pflag.FlagSet) {

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"golang.org/x/net/netutil"
 
@@ -43,9 +44,16 @@ type service struct {
 	groups       []string
 }
 
-func newServeCommand(s *session) *cobra.Command {
-	d := &service{session: s}
-	cmd := &cobra.Command{
+func serveCommand(f *pflag.FlagSet) command {
+	d := &service{}
+	f.SortFlags = false
+	f.StringVar(&d.listen, "listen", "127.0.0.1:3333", "address and port to listen on")
+	f.StringSliceVar(&d.groups, "groups", nil, "groups that get slots, * for any (default that of --group)")
+	f.StringVar(&d.tokenFile, "token-file", "", "file of tokens, one per line; clients must send one of them")
+	f.StringVar(&d.certFile, "tls-cert-file", "", "PEM file of the server certificate; enables https")
+	f.StringVar(&d.keyFile, "tls-key-file", "", "PEM file of its key")
+	f.StringVar(&d.clientCAFile, "client-ca-file", "", "PEM file of CAs; clients must have a certificate signed by one of them")
+	return command{
 		Use:   "serve",
 		Short: "Serve FleetLock v1 for Zincati",
 		Long: `serve gives reboot slots to Zincati, fleetlockctl and other FleetLock v1 clients. coordd does the same
@@ -59,32 +67,30 @@ Certificate, key and tokens can be replaced without a restart.`,
 		Example: `  locksmithctl --endpoint https://10.0.0.1:2379,https://10.0.0.2:2379 serve --listen 0.0.0.0:3333
   locksmithctl serve -groups workers,controllers -token-file /etc/locksmith/tokens \
     -tls-cert-file server.pem -tls-key-file server-key.pem`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Doing: "serving",
+		Group: ignoresGroup,
+		Args:  cobra.NoArgs,
+		Check: func(request) error {
 			switch {
 			case (d.certFile == "") != (d.keyFile == ""):
 				return errors.New("locksmithctl: give both -tls-cert-file and -tls-key-file, or neither")
 			case d.clientCAFile != "" && d.certFile == "":
 				return errors.New("locksmithctl: -client-ca-file needs -tls-cert-file and -tls-key-file")
 			}
+			return nil
+		},
+		Run: func(r request) error {
+			d.session = r.session
 			level := slog.LevelInfo
-			if d.debug {
+			if r.debug {
 				level = slog.LevelDebug
 			}
-			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
-			environment.WarnOfEmpty(log, cmd.Flags(), d.protections()...)
-			return s.connected(cmd, "serving", func() error { return d.serve(cmd.Context(), log) })
+			log := slog.New(slog.NewTextHandler(r.cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
+
+			environment.WarnOfEmpty(log, f, d.protections()...)
+			return r.connect(func(r request) error { return d.serve(r.Ctx, log) })
 		},
 	}
-	f := cmd.Flags()
-	f.SortFlags = false
-	f.StringVar(&d.listen, "listen", "127.0.0.1:3333", "address and port to listen on")
-	f.StringSliceVar(&d.groups, "groups", nil, "groups that get slots, * for any (default that of --group)")
-	f.StringVar(&d.tokenFile, "token-file", "", "file of tokens, one per line; clients must send one of them")
-	f.StringVar(&d.certFile, "tls-cert-file", "", "PEM file of the server certificate; enables https")
-	f.StringVar(&d.keyFile, "tls-key-file", "", "PEM file of its key")
-	f.StringVar(&d.clientCAFile, "client-ca-file", "", "PEM file of CAs; clients must have a certificate signed by one of them")
-	return cmd
 }
 
 // protections returns the flags that would protect the service if they had a value.

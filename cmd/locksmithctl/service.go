@@ -4,21 +4,25 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/cmd/internal/environment"
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/elected"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/render"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
 )
 
-func newServiceCommand(s *session) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "service",
-		Short: "Run a service on exactly one machine, or a timer once in the fleet",
-		Long: `service runs an unchanged systemd service on exactly one machine, while the others stand by. Run this on each machine:
+var serviceCommand = command{
+	Use:   "service",
+	Short: "Run a service on exactly one machine, or a timer once in the fleet",
+	Long: `service runs an unchanged systemd service on exactly one machine, while the others stand by. Run this on each machine:
   systemctl enable --now lock-leader@scheduler
 For the service of a timer that stands alone, this makes one machine run it for each due time:
   systemctl enable --now lock-timer@report
@@ -26,12 +30,13 @@ For the service of a timer that stands alone, this makes one machine run it for 
 Both use the credentials in /etc/locksmith/services/UNIT, or else those of the agent. To make that folder, run on a member:
   coordctl credentials new scheduler --lock-prefix scheduler/
 They read the variables of their flags from /etc/locksmith/services/UNIT.env, for example LOCKSMITHCTL_TTL=30s.`,
-		Example: `  locksmithctl service list
+	Example: `  locksmithctl service list
   locksmithctl service move scheduler --to web-2`,
-	}
-	cmd.AddCommand(newServiceListCommand(s), newServiceMoveCommand(s), newServiceForgetCommand(s),
-		linuxOnly(newServiceLeadCommand(s)), linuxOnly(newServiceTimerCommand(s)), linuxOnly(newServiceFenceCommand()))
-	return cmd
+	Sub: []command{
+		serviceListCommand, withFlags(serviceMoveCommand), serviceForgetCommand,
+		withFlags(serviceLeadCommand), withFlags(serviceTimerCommand), withFlags(serviceFenceCommand),
+	},
+	Group: ignoresGroup,
 }
 
 func isOfServices(cmd *cobra.Command) bool {
@@ -46,12 +51,12 @@ func (s *session) followServiceFiles(environ []string) error {
 		return nil
 	}
 	unit := flags.Arg(0)
-	s.serviceName = app.ServiceName(unit)
+	s.serviceName = elected.DefaultName(unit)
 	if s.namesAccess() || environment.Folder(environ) != "" {
 		return nil
 	}
 	if !flags.Changed("endpoint") {
-		variables := app.ServiceVariables(unit)
+		variables := elected.Variables(unit)
 		if _, err := environment.Set(flags, variablePrefix, variables); err != nil { // those of lead are unknown to the others
 			return err
 		}
@@ -62,28 +67,46 @@ func (s *session) followServiceFiles(environ []string) error {
 		}
 	}
 	if !s.namesAccess() {
-		s.client.Credentials = app.ServiceCredentials(unit)
+		s.client.Credentials = elected.Credentials(unit)
 	}
 	return nil
 }
 
-func newServiceListCommand(s *session) *cobra.Command {
-	return s.command(&cobra.Command{
-		Use:   "list [NAME]",
-		Short: "Show who leads each service, and who stands by",
-		Long: `list shows who leads each service and since when, which machines stand by, and why a candidate is not ready.
+var serviceListCommand = command{
+	Use:   "list [NAME]",
+	Short: "Show who leads each service, and who stands by",
+	Long: `list shows who leads each service and since when, which machines stand by, and why a candidate is not ready.
 Without NAME, it lists the services that the user may read. The role lock-viewer sees all.`,
-		Example: `  locksmithctl service list scheduler`,
-		Args:    cobra.MaximumNArgs(1),
-	}, "listing services", func(ctx context.Context, _ []string) error {
-		return s.print(s.fleet().Services(ctx, s.serviceName))
-	})
+	Example: `  locksmithctl service list scheduler`,
+	Doing:   "listing services",
+	Args:    cobra.MaximumNArgs(1),
+	Ask: func(r request) (result, error) {
+		found, err := r.namedServices()
+		if err != nil {
+			return result{}, err
+		}
+
+		found = append([]recipes.Service{}, found...) // JSON never has null
+		return result{JSON: found, Text: func(w io.Writer) { render.Services(w, found) }}, nil
+	},
 }
 
-func newServiceMoveCommand(s *session) *cobra.Command {
+// namedServices returns the service that the command names or, without a name, all that the user may read.
+func (r request) namedServices() ([]recipes.Service, error) {
+	if r.serviceName == "" {
+		return recipes.ListServices(r.Ctx, r.store)
+	}
+	found, err := elected.Find(r.Ctx, r.store, r.serviceName)
+	return []recipes.Service{found}, err
+}
+
+func serviceMoveCommand(f *pflag.FlagSet) command {
 	var to, reason string
 	var wait time.Duration
-	cmd := &cobra.Command{
+	f.StringVar(&to, "to", "", "`host` that is to lead (default the standby that has waited longest)")
+	f.StringVar(&reason, "reason", "", "why, for the journal of the leader")
+	f.DurationVar(&wait, "wait", 10*time.Minute, "longest wait for the stop and the start")
+	return command{
 		Use:   "move NAME",
 		Short: "Move a service to a standby",
 		Long: `move asks the leader to stop the service and hand over, and returns when the service runs on a standby. The old
@@ -92,35 +115,59 @@ move fails with the reason, and the leader starts the service again.`,
 		Example: `  locksmithctl service move scheduler
   locksmithctl service move scheduler --to web-2 --reason 'more memory'`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Check: func(request) error {
 			if wait <= 0 {
 				return fmt.Errorf("--wait %v must be above 0", human.Duration(wait))
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), wait)
+			return nil
+		},
+		Run: func(r request) error {
+			ctx, cancel := context.WithTimeout(r.Ctx, wait)
 			defer cancel()
-			return s.connected(cmd, "moving "+s.serviceName, func() error {
-				return s.print(s.fleet().MoveService(ctx, s.serviceName, to, reason))
+
+			r.Doing = "moving " + r.serviceName
+			return r.connect(func(r request) error {
+				move := elected.Move{
+					Store: r.store, Name: r.serviceName, To: to, Reason: cmp.Or(reason, "moved by "+caller()),
+					Timeout: r.client.Timeout, DryRun: r.dryRun, Report: r.note,
+				}
+				moved, outcome, err := move.Run(ctx)
+				if err != nil {
+					return err
+				}
+				return r.print(say(moved, "%s\n", outcome))
 			})
 		},
 	}
-	cmd.Flags().StringVar(&to, "to", "", "`host` that is to lead (default the standby that has waited longest)")
-	cmd.Flags().StringVar(&reason, "reason", "", "why, for the journal of the leader")
-	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "longest wait for the stop and the start")
-	return cmd
 }
 
-func newServiceForgetCommand(s *session) *cobra.Command {
-	return s.command(&cobra.Command{
-		Use:   "forget NAME [HOST]",
-		Short: "Remove a candidate that is gone for good, or a whole service",
-		Long: `forget removes a candidate whose machine is gone for good. Until then, the last other candidate does not reboot.
+var serviceForgetCommand = command{
+	Use:   "forget NAME [HOST]",
+	Short: "Remove a candidate that is gone for good, or a whole service",
+	Long: `forget removes a candidate whose machine is gone for good. Until then, the last other candidate does not reboot.
 Without HOST, it removes all candidates, which ends the alert for a service without a leader. It removes none that is ready.
 'systemctl disable --now lock-leader@UNIT' removes a machine that still runs.`,
-		Example: `  locksmithctl service forget scheduler web-3`,
-		Args:    cobra.RangeArgs(1, 2),
-	}, "forgetting", func(ctx context.Context, args []string) error {
-		return s.print(s.fleet().ForgetService(ctx, s.serviceName, strings.Join(args[1:], "")))
-	})
+	Example: `  locksmithctl service forget scheduler web-3`,
+	Doing:   "forgetting",
+	Args:    cobra.RangeArgs(1, 2),
+	Ask: func(r request) (result, error) {
+		gone, err := elected.Removable(r.Ctx, r.store, r.serviceName, r.arg(1))
+		if err != nil {
+			return result{}, err
+		}
+
+		var hosts []string
+		for _, candidate := range gone {
+			hosts = append(hosts, line.Printable(candidate.Host))
+			if r.dryRun {
+				continue
+			}
+			if err := recipes.ForgetCandidate(r.Ctx, r.store, candidate); err != nil {
+				return result{}, err
+			}
+		}
+		return r.did(gone, "Would forget", "Forgot", strings.Join(hosts, ", ")+" as a candidate for "+r.serviceName+"."), nil
+	},
 }
 
 // adviseOnServiceAccess is adviseOnAccess for the election of a service.

@@ -11,9 +11,10 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/locksmith/app"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/elected"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -23,10 +24,24 @@ import (
 // exitUnfit tells systemd not to start lock-leader@ again. It is EX_CONFIG of sysexits.h.
 const exitUnfit = 78
 
-func newServiceLeadCommand(s *session) *cobra.Command {
-	var q app.ServiceRequest
+func serviceLeadCommand(f *pflag.FlagSet) command {
+	q := holderFlags(f)
 	var check string
-	cmd := s.holderCommand(&q, &cobra.Command{
+	f.StringVar(&check, "check", "", `command that must exit with 0 on the leader, every 5 s; split at spaces, or a list: [/bin/sh, -c, "a | b"]`)
+	f.DurationVar(&q.Deadline, "deadline", time.Minute, "how long a start may wait for other units, and a started service for its first passing --check")
+	lead := func(r request) (err error) {
+		q.Check, err = r.parseCheck(check)
+		if err != nil {
+			return &advice.Error{Text: "--check: " + err.Error()}
+		}
+		if q.Deadline <= 0 {
+			return &advice.Error{Text: fmt.Sprintf("--deadline %v must be above 0", human.Duration(q.Deadline))}
+		}
+
+		q.MachineID, _ = r.machine.Agent.Machine.ReadID() // it is optional
+		return q.Lead(r.Ctx)
+	}
+	return command{
 		Use:   "lead UNIT",
 		Short: "Run a service while this machine leads; lock-leader@.service runs this",
 		Long: `lead stands for election, and runs the service UNIT while this machine leads. The service gets COORDD_TOKEN and the other
@@ -41,24 +56,17 @@ If the store does not renew the lease, the service is stopped, and its processes
 Exit codes:
   1   it failed, and systemd starts it again
   78  the service or a setting is unfit, so systemd does not start it again`,
-		Example: `  systemctl enable --now lock-leader@scheduler`,
-	}, func(ctx context.Context) (err error) {
-		if q.Check, err = s.parseCheck(check); err != nil {
-			return &app.Error{Text: "--check: " + err.Error()}
-		}
-		if q.Deadline <= 0 {
-			return &app.Error{Text: fmt.Sprintf("--deadline %v must be above 0", human.Duration(q.Deadline))}
-		}
-		return s.machine.Lead(ctx, &q)
-	})
-	cmd.Flags().StringVar(&check, "check", "", `command that must exit with 0 on the leader, every 5 s; split at spaces, or a list: [/bin/sh, -c, "a | b"]`)
-	cmd.Flags().DurationVar(&q.Deadline, "deadline", time.Minute, "how long a start may wait for other units, and a started service for its first passing --check")
-	return cmd
+		Example:   `  systemctl enable --now lock-leader@scheduler`,
+		LinuxOnly: true,
+		Args:      cobra.ExactArgs(1),
+		Check:     refuseDryRun,
+		Run:       func(r request) error { return r.runHolder(q, lead) },
+	}
 }
 
-func newServiceTimerCommand(s *session) *cobra.Command {
-	var q app.ServiceRequest
-	return s.holderCommand(&q, &cobra.Command{
+func serviceTimerCommand(f *pflag.FlagSet) command {
+	q := holderFlags(f)
+	return command{
 		Use:   "timer UNIT",
 		Short: "Run the service of a timer once for each due time; lock-timer@.service runs this",
 		Long: `timer holds back a start of the service UNIT until this machine has the lock. It skips the start if any machine has
@@ -68,35 +76,36 @@ if that is still open, as after 'coordctl jobs retry'.
 
 timer supports only a service that stands alone: it conflicts with no unit but targets, and only its timer's elapsing starts
 it. For other jobs, use 'coordctl run --schedule': see docs/guides/jobs.md.`,
-		Example: `  systemctl enable --now lock-timer@report`,
-	}, func(ctx context.Context) error { return s.machine.RunTimer(ctx, &q) })
+		Example:   `  systemctl enable --now lock-timer@report`,
+		LinuxOnly: true,
+		Args:      cobra.ExactArgs(1),
+		Check:     refuseDryRun,
+		Run: func(r request) error {
+			return r.runHolder(q, func(r request) error { return q.RunTimer(r.Ctx) })
+		},
+	}
 }
 
-// holderCommand completes a command that runs a unit under a lease. It keeps no connection of its own.
-func (s *session) holderCommand(q *app.ServiceRequest, cmd *cobra.Command, run func(context.Context) error) *cobra.Command {
-	cmd.Args = cobra.ExactArgs(1)
-	cmd.Flags().StringVar(&q.Name, "name", "", "name in the store, which all machines share (default UNIT)")
-	cmd.Flags().DurationVar(&q.TTL, "ttl", 15*time.Second, "time until a machine that has died is replaced")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		const maxTTL = recipes.MaxTTLSeconds * time.Second
-		q.Unit, s.serviceName = args[0], cmp.Or(q.Name, s.serviceName)
-		q.Connect = app.Connector(s.client)
-		q.Explain, q.Report = s.explainInOneLine, s.reportState
-		q.Ready = func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) } // without a service manager, nobody needs it
-		var err error
-		switch {
-		case s.dryRun:
-			return &failure{text: "-dry-run is not supported here."}
-		case q.TTL < app.MinServiceTTL || q.TTL > maxTTL || q.TTL%time.Second != 0:
-			err = &app.Error{Text: fmt.Sprintf("--ttl is %v: give whole seconds from %v to %v",
-				human.Duration(q.TTL), human.Duration(app.MinServiceTTL), human.Duration(maxTTL))}
-		default:
-			defer keepWatchdogFed()()
-			err = run(cmd.Context())
-		}
-		return s.holderFailure(err)
+// holderFlags adds the flags of a command that runs a unit under a lease.
+func holderFlags(f *pflag.FlagSet) *elected.Request {
+	var q elected.Request
+	f.StringVar(&q.Name, "name", "", "name in the store, which all machines share (default UNIT)")
+	f.DurationVar(&q.TTL, "ttl", 15*time.Second, "time until a machine that has died is replaced")
+	return &q
+}
+
+// runHolder completes q, and runs a command that holds a lease for a unit. It opens no connection: q makes its own.
+func (r request) runHolder(q *elected.Request, run func(request) error) error {
+	q.Unit, r.serviceName = r.Args[0], cmp.Or(q.Name, r.serviceName)
+	q.Connect = elected.Connector(r.client)
+	q.Explain, q.Report = r.explainInOneLine, r.reportState
+	q.Ready = func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) } // without a service manager, nobody needs it
+	if err := q.CheckTTL(); err != nil {
+		return r.holderFailure(err)
 	}
-	return cmd
+
+	defer keepWatchdogFed()()
+	return r.holderFailure(run(r))
 }
 
 // keepWatchdogFed tells systemd that this process is not frozen, until stop is called.
@@ -121,7 +130,7 @@ func (s *session) holderFailure(err error) error {
 	}
 	_, _ = daemon.SdNotify(false, "STATUS="+strings.ReplaceAll(err.Error(), "\n", "; ")) // without a service manager, nobody needs it
 	f := &failure{text: "Error: " + err.Error()}
-	if unfit, ok := errors.AsType[*app.Error](err); ok {
+	if unfit, ok := errors.AsType[*advice.Error](err); ok {
 		f.hint, f.code = unfit.Hint, exitUnfit
 	}
 	return f
@@ -139,30 +148,30 @@ func (s *session) reportState(line string) {
 	fmt.Fprintln(s.cmd.ErrOrStderr(), line)
 }
 
-func newServiceFenceCommand() *cobra.Command {
+func serviceFenceCommand(f *pflag.FlagSet) command {
 	var killsOnly bool
-	cmd := &cobra.Command{
+	f.BoolVar(&killsOnly, "kill-only", false, "return when the processes are killed, without stopping the units")
+	return command{
 		Use:   "fence UNIT",
 		Short: "Kill a service whose lease may end; lock-guard@.service runs this",
 		Long: `fence kills the service UNIT and its parts on this machine, keeps them from starting, and waits for their cleanup. It needs
 neither the store nor any settings. To move a service without harm, use 'service move'.`,
-		Example:           `  systemctl stop lock-guard@scheduler`,
-		Args:              cobra.ExactArgs(1),
-		PersistentPreRunE: func(*cobra.Command, []string) error { return nil }, // nothing may delay it
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if dryRun, _ := cmd.Flags().GetBool("dry-run"); dryRun { // the flag exists
-				return &failure{text: "-dry-run is not supported here."}
-			}
-			fence := app.FenceService
+		Example: `  systemctl stop lock-guard@scheduler`,
+		Edit: func(cmd *cobra.Command) {
+			cmd.PersistentPreRunE = func(*cobra.Command, []string) error { return nil } // nothing may delay it, so it reads no settings
+		},
+		LinuxOnly: true,
+		Args:      cobra.ExactArgs(1),
+		Check:     refuseDryRun,
+		Run: func(r request) error {
+			fence := elected.Fence
 			if killsOnly {
-				fence = app.KillService
+				fence = elected.Kill
 			}
-			if err := fence(cmd.Context(), args[0]); err != nil {
+			if err := fence(r.Ctx, r.Args[0]); err != nil {
 				return &failure{text: "Error: " + err.Error()}
 			}
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&killsOnly, "kill-only", false, "return when the processes are killed, without stopping the units")
-	return cmd
 }

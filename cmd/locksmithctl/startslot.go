@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -25,11 +26,10 @@ import (
 // The process that takes a slot and the one that releases it share no data: the ids of lease and attempt come from
 // the invocation id that systemd gives each start of a unit. So both steps can be repeated.
 
-func newStartSlotCommand(s *session) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "start-slot",
-		Short: "Limit how many units start at the same time",
-		Long: `start-slot limits how many units start at the same time on all machines that share the store. Use
+var startSlotCommand = command{
+	Use:   "start-slot",
+	Short: "Limit how many units start at the same time",
+	Long: `start-slot limits how many units start at the same time on all machines that share the store. Use
 it in a drop-in of the unit (50-start-slot.conf):
   ExecStartPre=+locksmithctl start-slot acquire NAME --limit 3 --ttl 2m
   ExecStartPost=+locksmithctl start-slot release
@@ -37,15 +37,17 @@ it in a drop-in of the unit (50-start-slot.conf):
 The slots belong to the semaphore NAME: 'coordctl semaphore status NAME' shows them, 'coordctl
 semaphore limit NAME N' changes their number. A machine that crashes loses its slot after --ttl. To
 restart units one after another and check each, use lock-restart@.service.`,
-	}
-	cmd.AddCommand(newStartSlotAcquireCommand(s), newStartSlotReleaseCommand(s))
-	return cmd
+	Sub:   []command{withFlags(startSlotAcquireCommand), startSlotReleaseCommand},
+	Group: ignoresGroup,
 }
 
-func newStartSlotAcquireCommand(s *session) *cobra.Command {
+func startSlotAcquireCommand(f *pflag.FlagSet) command {
 	var o recipes.SemaphoreOptions
 	var ttl, wait time.Duration
-	cmd := &cobra.Command{
+	f.Int64Var(&o.Limit, "limit", 0, "how many units may start at once; never raises the limit that NAME has")
+	f.DurationVar(&ttl, "ttl", 5*time.Minute, "how long an unreleased slot lasts; longer than a start")
+	f.DurationVar(&wait, "wait", time.Hour, "longest wait for a slot")
+	return command{
 		Use:   "acquire NAME",
 		Short: "Wait for a slot of NAME before the unit starts",
 		Long: `acquire waits for a slot of NAME and takes it for this start of the unit, which systemd's
@@ -54,8 +56,9 @@ NotifyAccess=exec or all. Exit code 124: no slot within --wait.
 
 The role reboots permits only the NAME starting. For another, run 'coordctl credentials grant USER --lock-prefix NAME/'.`,
 		Example: `  locksmithctl start-slot acquire starting --limit 3 --ttl 2m`,
+		Doing:   "acquiring a start slot",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		Check: func(r request) error {
 			switch {
 			case ttl < time.Second || ttl/time.Second > recipes.MaxTTLSeconds:
 				return fmt.Errorf("--ttl %v is not within 1s to %v", human.Duration(ttl), human.Duration(recipes.MaxTTLSeconds*time.Second))
@@ -64,49 +67,44 @@ The role reboots permits only the NAME starting. For another, run 'coordctl cred
 			case wait <= 0:
 				return fmt.Errorf("--wait %v must be above 0", human.Duration(wait))
 			}
+			return refuseDryRun(r)
+		},
+		Run: func(r request) error {
 			hostname, _ := os.Hostname() // only for display: it may be empty
 			o.Reason, o.Attempt = "start on "+hostname, os.Getenv("INVOCATION_ID")
 			extendTimeout(wait)
-			return s.startSlot(cmd, "acquiring", wait, func(ctx context.Context) error {
-				return acquireStart(ctx, s.store, args[0], ttl, o)
-			})
-		},
-	}
-	cmd.Flags().Int64Var(&o.Limit, "limit", 0, "how many units may start at once; never raises the limit that NAME has")
-	cmd.Flags().DurationVar(&ttl, "ttl", 5*time.Minute, "how long an unreleased slot lasts; longer than a start")
-	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "longest wait for a slot")
-	return cmd
-}
-
-func newStartSlotReleaseCommand(s *session) *cobra.Command {
-	return &cobra.Command{
-		Use:   "release",
-		Short: "Release the slot of this start, if it has one",
-		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return s.startSlot(cmd, "releasing", s.client.Timeout, func(ctx context.Context) error {
-				return releaseStart(ctx, s.store, os.Getenv("INVOCATION_ID"))
-			})
+			return r.startSlot(wait, func(ctx context.Context) error { return acquireStart(ctx, r.store, r.Args[0], ttl, o) })
 		},
 	}
 }
 
-func (s *session) startSlot(cmd *cobra.Command, doing string, limit time.Duration, do func(context.Context) error) error {
-	if s.dryRun {
-		return &failure{text: "-dry-run is not supported here."}
-	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
+var startSlotReleaseCommand = command{
+	Use:   "release",
+	Short: "Release the slot of this start, if it has one",
+	Doing: "releasing a start slot",
+	Args:  cobra.NoArgs,
+	Check: refuseDryRun,
+	Run: func(r request) error {
+		return r.startSlot(r.client.Timeout, func(ctx context.Context) error {
+			return releaseStart(ctx, r.store, os.Getenv("INVOCATION_ID"))
+		})
+	},
+}
+
+// startSlot connects, runs do within the limit, and adds the hint and the exit code to its error.
+func (r request) startSlot(limit time.Duration, do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(r.Ctx, limit)
 	defer cancel()
-	return s.connected(cmd, doing+" a start slot", func() error {
+	return r.connect(func(r request) error {
 		err := do(ctx)
-		text := fmt.Sprintf("Error %s a start slot: %v", doing, err)
+		text := fmt.Sprintf("Error %s: %v", r.Doing, err)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 			return &failure{text: text, code: exitNotAcquired}
 		case errors.Is(err, recipes.ErrNoLimit):
 			return &failure{text: text, hint: "Use --limit, or run: coordctl semaphore limit NAME N"}
 		case storeerr.Is(err, rpctypes.ErrPermissionDenied):
-			return &failure{text: text, hint: "The name " + reserved.StartSlotsName + " needs the role reboots. Another needs: coordctl credentials grant " + s.userName() + " --lock-prefix NAME/"}
+			return &failure{text: text, hint: "The name " + reserved.StartSlotsName + " needs the role reboots. Another needs: coordctl credentials grant " + r.userName() + " --lock-prefix NAME/"}
 		}
 		return err
 	})

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,37 +12,47 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-func newStatusCommand(s *session) *cobra.Command {
-	return s.command(&cobra.Command{
-		Use:   "status",
-		Short: "Show how many slots are free and which machines hold one",
-		Long: `status shows the number of free slots, the limit, and the ids of the machines that hold a slot.
+var statusCommand = command{
+	Use:   "status",
+	Short: "Show how many slots are free and which machines hold one",
+	Long: `status shows the number of free slots, the limit, and the ids of the machines that hold a slot.
 -o json shows the complete records with phase, boot id and reason.`,
-		Example: `  locksmithctl status
+	Example: `  locksmithctl status
   locksmithctl status -o json`,
-		Args: cobra.NoArgs,
-	}, "getting status", func(ctx context.Context, _ []string) error {
-		state, err := s.group.State(ctx)
+	Doing: "getting status",
+	Group: quietGroup,
+	Args:  cobra.NoArgs,
+	Ask: func(r request) (result, error) {
+		state, err := r.group.State(r.Ctx)
 		if err != nil {
-			return err
+			return result{}, err
 		}
-		if p := state.Pause; p != nil && !s.json() { // scripts read the output, and do not know pauses
-			fmt.Fprintf(s.cmd.ErrOrStderr(), "Paused by %s: %s\n", line.Printable(p.By), line.Printable(p.Reason))
+
+		if !r.json() {
+			r.noteObstacles(state)
 		}
-		if closed, ok := errors.AsType[*slots.RefusedError](state.Schedule.Refuses(time.Now())); ok && !s.json() {
-			fmt.Fprintf(s.cmd.ErrOrStderr(), "Note: %s\n", line.Printable(closed.Why))
-		}
-		if len(state.AlsoDown) > 0 && !s.json() {
-			fmt.Fprintf(s.cmd.ErrOrStderr(), "Down besides the holders: %s\n", line.Printable(state.WhoElseIsDown()))
-		}
-		return s.show(state, func(w io.Writer) {
+		return result{JSON: state, Text: func(w io.Writer) {
 			fmt.Fprintf(w, "Available: %d\nMax: %d\n", state.Available, state.Max)
 			if len(state.Holders) > 0 {
 				fmt.Fprint(w, "\nMACHINE ID\n")
 			}
-			for _, r := range state.Holders {
-				fmt.Fprintln(w, r.ID)
+			for _, h := range state.Holders {
+				fmt.Fprintln(w, h.ID)
 			}
-		})
-	})
+		}}, nil
+	},
+}
+
+// noteObstacles says what else keeps machines from a slot. It uses standard error, because scripts expect the output of
+// CoreOS's program.
+func (s *session) noteObstacles(state *slots.State) {
+	if p := state.Pause; p != nil {
+		s.note("Paused by " + line.Printable(p.By) + ": " + line.Printable(p.Reason))
+	}
+	if closed, ok := errors.AsType[*slots.RefusedError](state.Schedule.Refuses(time.Now())); ok {
+		s.note("Note: " + line.Printable(closed.Why))
+	}
+	if len(state.AlsoDown) > 0 {
+		s.note("Down besides the holders: " + line.Printable(state.WhoElseIsDown()))
+	}
 }

@@ -4,7 +4,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/plain"
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/daemon"
 )
 
 // newCheckCommand runs the checks of the agent once, and changes nothing.
@@ -17,8 +18,8 @@ prints each result. The exit code is 0 whatever the results are, and 1 if a sett
 
 The running agent does this, with its settings and in its sandbox. If there is none, if this user may not
 ask it, or if a flag or a variable gives a setting, check does it itself. The line "agent" says which.`,
-	}, environ, func(cmd *cobra.Command, agent *app.Agent) error {
-		return agent.Check(cmd.Context(), plain.Lines{To: cmd.OutOrStdout()}, cmd.ErrOrStderr())
+	}, environ, func(cmd *cobra.Command, in config.Input) error {
+		return daemon.Check(cmd.Context(), in, plain.Lines{To: cmd.OutOrStdout()}, cmd.ErrOrStderr())
 	})
 }
 
@@ -31,8 +32,7 @@ invalid it says why and exits with 1. The agent then keeps its last valid settin
 reboot: it could not start after it.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			agent := app.Agent{Environ: environ}
-			return agent.Reload(cmd.Context(), cmd.OutOrStdout())
+			return daemon.Reload(cmd.Context(), config.Input{Environ: environ}, cmd.OutOrStdout())
 		},
 	}
 }
@@ -50,8 +50,8 @@ As with check, the running agent does this, unless there is none or a flag or a 
   notify.ca_file      PEM file of the CAs; default: the system's
   notify.proxy        URL of an HTTP proxy
   notify.stuck_after  when a machine outside of rollouts counts as stuck; default 15m`,
-	}, environ, func(cmd *cobra.Command, agent *app.Agent) error {
-		return agent.TestNotification(cmd.Context(), cmd.OutOrStdout())
+	}, environ, func(cmd *cobra.Command, in config.Input) error {
+		return daemon.TestNotification(cmd.Context(), in, cmd.OutOrStdout())
 	})
 }
 
@@ -63,7 +63,7 @@ func newUpdateCommand() *cobra.Command {
 agent. It takes no slot and drains nothing. To update machines in turn, run: locksmithctl rollout start --update`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return app.RunUpdate(cmd.Context(), args[0], cmd.ErrOrStderr())
+			return daemon.RunUpdate(cmd.Context(), args[0], cmd.ErrOrStderr())
 		},
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -310,11 +310,11 @@ func TestOnlyTheAgentsUserGetsThePassword(t *testing.T) {
 	f := follow(t, "", func(f *following) {
 		f.store = "store: {endpoints: ['" + f.endpoint + "'], username: machines, password: sesame}\n"
 	})
-	m, err := app.FindMachine(t.Context(), f.environ())
-	login := slots.ClientConfig{Endpoints: m.Endpoints}
-	_, loginErr := m.CompleteLogin(&login, false)
-	id, idErr := m.ID()
-	if err := errors.Join(err, loginErr, idErr); err != nil || login.Password != "sesame" || id != "m1" {
+	m := action.Find(t.Context(), f.environ())
+	login := slots.ClientConfig{Endpoints: m.Agent.Store.Endpoints}
+	m.LendCredentials(&login)
+	id, idErr := m.Agent.Machine.ReadID()
+	if err := errors.Join(m.AgentErr, idErr); err != nil || login.Password != "sesame" || id != "m1" {
 		t.Errorf("machine %q has the login %+v, %v; want the password and the id from the agent's flags", id, login, err)
 	}
 	if info, err := os.Stat(filepath.Join(f.dir, "agent.sock")); err != nil || info.Mode().Perm() != 0o600 {

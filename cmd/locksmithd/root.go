@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"log/slog"
 
 	"github.com/spf13/cobra"
 
@@ -10,7 +9,8 @@ import (
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/help"
 	"github.com/coordd/coordd/cmd/internal/manpages"
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/daemon"
 )
 
 func newCommand(environ []string, args ...string) *cobra.Command {
@@ -49,9 +49,7 @@ Exit codes:
 		Version:       build.Version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
-	}, environ, func(cmd *cobra.Command, agent *app.Agent) error {
-		return agent.Run(cmd.Context(), build.Version(), func() (*slog.Logger, error) { return newLog(cmd.ErrOrStderr(), logFormat) })
-	})
+	}, environ, func(cmd *cobra.Command, in config.Input) error { return runAgent(cmd, in, logFormat) })
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("locksmithd: %w; see %s --help", err, cmd.CommandPath())
 	})
@@ -66,6 +64,23 @@ Exit codes:
 	help.Install(cmd, firstScreen)
 	cmd.SetArgs(environment.DoubleDashes(cmd, args))
 	return cmd
+}
+
+// runAgent runs the agent until the reboot is in progress, or until it is told to end.
+func runAgent(cmd *cobra.Command, in config.Input, logFormat string) error {
+	loaded, err := config.Load(in)
+	if err != nil {
+		return err
+	}
+	log, err := newLog(cmd.ErrOrStderr(), logFormat)
+	if err != nil {
+		return err
+	}
+
+	for _, warning := range loaded.Warnings {
+		log.Warn(warning)
+	}
+	return daemon.Run(cmd.Context(), in, loaded, build.Version(), log)
 }
 
 var firstScreen = help.Screen{

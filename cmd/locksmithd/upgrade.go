@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/coordd/coordd/locksmith/app"
+	"github.com/coordd/coordd/locksmith/daemon"
 )
 
 func newUpgradeCommand() *cobra.Command {
@@ -15,7 +15,7 @@ The options are for apt-get or dnf. It takes no slot and drains nothing.
 To update machines in turn, run: locksmithctl rollout start --update`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return app.Upgrade(cmd.Context(), args[0], args[1:], cmd.ErrOrStderr())
+			return daemon.Upgrade(cmd.Context(), args[0], args[1:], cmd.ErrOrStderr())
 		},
 	}
 }
@@ -28,7 +28,7 @@ func newPrepareCommand() *cobra.Command {
 It installs nothing. The options are for apt-get or dnf.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return app.PrepareUpgrade(cmd.Context(), args[0], args[1:], cmd.ErrOrStderr())
+			return daemon.PrepareUpgrade(cmd.Context(), args[0], args[1:], cmd.ErrOrStderr())
 		},
 	}
 }

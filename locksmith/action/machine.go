@@ -28,7 +28,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Machine is the machine on which a command runs.
+// Machine is the machine on which a command runs. [Find] sets the fields about its agent, and the command sets the others.
 type Machine struct {
 	Store         *clientv3.Client
 	Prefix        string
@@ -48,7 +48,16 @@ type Machine struct {
 	Report func(text string) // the progress of the agent
 }
 
-func (m *Machine) hasSettings() bool { return m.Agent.Source != control.FromDefaults }
+// Find asks the running agent for its settings, or else reads its files. After an error, which is in AgentErr, the machine
+// has the settings that could be read.
+func Find(ctx context.Context, environ []string) *Machine {
+	m := &Machine{Input: config.Input{Environ: environ}, StateDir: statedir.Default}
+	m.Agent, m.AgentErr = control.Find(ctx, m.Input)
+	return m
+}
+
+// HasSettings reports whether an agent runs on the machine, or has files or variables there.
+func (m *Machine) HasSettings() bool { return m.Agent.Source != control.FromDefaults }
 
 // identify sets what the machine knows about itself.
 func (m *Machine) identify(r *slots.Record) (err error) {
@@ -97,7 +106,7 @@ func (m *Machine) newPipeline(way rules.Way, want slots.Record) *pipeline.Pipeli
 // addOwnRules adds the rules in the settings of this machine, and those of its services.
 func (m *Machine) addOwnRules(p *pipeline.Pipeline) (err error) {
 	p.Admission.Candidates = control.Candidates(m.Input.Environ)
-	if !m.hasSettings() {
+	if !m.HasSettings() {
 		if m.Agent.Quorum && p.Request.Way != rules.Restart && !m.Force { // a member's machine needs no agent
 			m.addQuorum(p, quorum.Guard{})
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/host/blockers"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
@@ -62,8 +63,16 @@ func (m *Machine) logind() Logind {
 
 // Reboot takes a slot, and has the agent drain and reboot the machine. Where the agent cannot, and the machine needs no drain,
 // it asks logind itself. The agent of the next boot verifies the machine and releases the slot.
-// After [bus.ErrUncertain], the machine keeps the slot.
-func (m *Machine) Reboot(ctx context.Context, why string) (*slots.Slot, error) {
+// After [bus.ErrUncertain], the machine keeps the slot. by and the note are for the history.
+func (m *Machine) Reboot(ctx context.Context, by, note string) (*slots.Slot, error) {
+	why := "locksmithctl reboot by " + by
+	if m.Force {
+		why += " with --force"
+	}
+	if note != "" {
+		why += ": " + note
+	}
+
 	want := slots.Record{TakenBy: slots.TakenByAgent, Since: time.Now().UTC(), Reason: why, ByCommand: true}
 	hadSlot, err := m.prepareReboot(ctx, &want)
 	if err != nil {
@@ -210,3 +219,6 @@ func (m *Machine) stayUp(ctx context.Context, p *pipeline.Pipeline, hadSlot bool
 	}
 	return slots.UnlessEnded(err)
 }
+
+// SendNeedReboot sends update_engine's signal that an update needs a reboot, which the agent takes as a request.
+func SendNeedReboot(ctx context.Context) error { return triggers.SendNeedReboot(ctx) }

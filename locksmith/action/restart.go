@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/control"
+	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
@@ -17,6 +18,14 @@ import (
 	"github.com/coordd/coordd/locksmith/restart"
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// ResolveUnit sets the unit of c to the full name of the unit that name stands for, which may be an alias. It returns the
+// usual group of that unit's restarts.
+func ResolveUnit(ctx context.Context, c *restart.Config, name string) (group string) {
+	c.Unit = unitname.Full(name)
+	c.Resolve(ctx, systemd.Manager{})
+	return unitname.Group(c.Unit)
+}
 
 // Restart restarts the unit of c when it is this machine's turn. The errors are those of [restart.Run], but a standby succeeds.
 // A superseded restart succeeds too, because systemd gives its caller the result of the newer restart.
@@ -118,7 +127,7 @@ func (m *Machine) prepareRestart(c *restart.Config) error {
 	}
 	c.Request, c.Admission = p.Request, p.Admission
 	c.Since, c.IsSuperseded = time.Now().UTC(), isSuperseded
-	if m.hasSettings() {
+	if m.HasSettings() {
 		c.Health = control.Checks{Input: m.Input}.Health
 		c.FailingFor = m.Agent.Rules.StableFor
 	}
@@ -140,7 +149,7 @@ func (m *Machine) warnIfUnhealthy(ctx context.Context, c *restart.Config) {
 func (m *Machine) site() *restart.Site {
 	return &restart.Site{
 		Store: m.Store, Prefix: m.Prefix, Timeout: m.Timeout,
-		StoreMember: m.Agent.Machine.StoreMember, Quorum: m.Agent.Quorum && m.hasSettings(),
+		StoreMember: m.Agent.Machine.StoreMember, Quorum: m.Agent.Quorum && m.HasSettings(),
 	}
 }
 

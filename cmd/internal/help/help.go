@@ -46,6 +46,15 @@ func Install(root *cobra.Command, screen Screen) {
 	})
 }
 
+// AddGroup adds commands to root, which its help lists together under a title.
+func AddGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: id, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = id
+		root.AddCommand(cmd)
+	}
+}
+
 func (s Screen) write(out io.Writer, root *cobra.Command) {
 	name := root.Name()
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)

@@ -340,7 +340,7 @@ func (f *fleet) rebootCommand(n *node) bool {
 	if !n.takesCommands() || n.isVoter() { // here the command has no settings, and so does not know its member
 		return false
 	}
-	if _, err := f.commandsOf(n).Reboot(f.Context(), "by hand"); err == nil {
+	if _, err := f.commandsOf(n).Reboot(f.Context(), "ann", "by hand"); err == nil {
 		f.checkTakeDown(n)
 		f.powerOff(n)
 	}

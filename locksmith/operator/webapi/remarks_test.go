@@ -2,19 +2,19 @@ package webapi_test
 
 import (
 	"encoding/json"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/app"
 	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // TestCommandsAndRoutesWarnAlike makes each change as a dry run of the command, and then through its route.
 func TestCommandsAndRoutesWarnAlike(t *testing.T) {
+	program := testenv.Program(t, "locksmithctl")
 	ctx := t.Context()
 	m := start(t, nil)
 	m.fill(t)
@@ -25,32 +25,24 @@ func TestCommandsAndRoutesWarnAlike(t *testing.T) {
 	get[slots.Schedule](t, m, `set-schedule {"group":"web","windows":["02:00 1h UTC"]}`)
 	get[slots.Pause](t, m, `pause {"cluster":true,"reason":"a flood"}`)
 
-	var printed strings.Builder
-	m.web.DryRun()
-	c := &app.Client{Store: m.client, Prefix: slots.DefaultPrefix, Group: m.web, DryRun: true, By: "ann", Notes: &printed}
-	noWindows := func(_ *slots.Policy, s *slots.Schedule) bool {
-		s.Windows = nil
-		return true
-	}
-	for _, change := range []struct {
-		request, want string
-		command       func() (*app.Result, error)
-	}{
-		{`resume {"group":"web"}`, "The cluster remains paused",
-			func() (*app.Result, error) { return c.Resume(ctx, false) }},
-		{`set-schedule {"group":"web","windows":[]}`, "Not in the new policy: 02:00 1h UTC",
-			func() (*app.Result, error) { return c.Policy(ctx, false, noWindows) }},
-		{`hold {"group":"web","machine":"web-1","for":"1h","reason":"r"}`, "web-1 holds a slot",
-			func() (*app.Result, error) { return c.Hold(ctx, "web-1", time.Hour, "r", false) }},
-		{`unlock {"group":"web","machine":"web-1","reason":"r"}`, "packages may be half installed",
-			func() (*app.Result, error) { return c.Unlock(ctx, app.UnlockRequest{Machine: "web-1", Reason: "r"}) }},
+	for _, change := range []struct{ request, command, want string }{
+		{`resume {"group":"web"}`, "resume", "The cluster remains paused"},
+		{`set-schedule {"group":"web","windows":[]}`, "policy --window none", "Not in the new policy: 02:00 1h UTC"},
+		{`hold {"group":"web","machine":"web-1","for":"1h","reason":"r"}`, "hold web-1 --for 1h --reason r", "web-1 holds a slot"},
+		{`unlock {"group":"web","machine":"web-1","reason":"r"}`, "unlock web-1 --reason r", "packages may be half installed"},
 	} {
-		printed.Reset()
-		_, err := change.command()
-		testenv.Must(t, err)
+		var printed strings.Builder
+		command := exec.CommandContext(ctx, program, strings.Fields("--dry-run --group web --timeout 1m "+change.command)...)
+		command.Env = []string{"LOCKSMITHCTL_ENDPOINT=" + m.ClientURLs()[0], "RUNTIME_DIRECTORY=" + t.TempDir()}
+		command.Stderr = &printed
+		if err := command.Run(); err != nil {
+			t.Fatalf("%s: %v\n%s", change.command, err, &printed)
+		}
+
 		answer := get[operator.Remarks](t, m, change.request)
 		ofRoute := strings.Join(slices.Concat(answer.Notes, answer.Warnings), "\n") + "\n"
-		ofCommand := strings.ReplaceAll(printed.String(), "Warning: ", "")
+		ofCommand := strings.TrimPrefix(printed.String(), "Group web\n") // policy names its group first
+		ofCommand = strings.ReplaceAll(ofCommand, "Warning: ", "")
 		if ofRoute != ofCommand || !strings.Contains(ofRoute, change.want) {
 			t.Errorf("%s answers %q, and the command prints %q; want %q in both", change.request, ofRoute, ofCommand, change.want)
 		}

@@ -1,8 +1,10 @@
-package app
+package action
 
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/advice"
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/control"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
@@ -33,7 +36,14 @@ func (kv withoutElections) Get(ctx context.Context, key string, opts ...clientv3
 func usualMachine() *Machine {
 	var usual config.Config
 	usual.Defaults()
-	return &Machine{agent: control.SettingsOf(&usual)}
+	return &Machine{Agent: control.SettingsOf(&usual)}
+}
+
+// connect gives a machine its store, as a command does. notes gets the warnings and the progress.
+func connect(m *Machine, store *clientv3.Client, group *slots.Group, notes io.Writer) {
+	m.Store, m.Prefix, m.Group, m.Timeout = store, slots.DefaultPrefix, group, time.Minute
+	m.Warn = func(text string) { fmt.Fprintln(notes, text) }
+	m.Report = m.Warn
 }
 
 func TestLockOfAnotherMachineObeysItsStandbys(t *testing.T) {
@@ -54,9 +64,11 @@ func TestLockOfAnotherMachineObeysItsStandbys(t *testing.T) {
 	}
 	lock := func(id string, force bool) (string, error) {
 		var notes strings.Builder
-		c := &Client{Store: store, Prefix: slots.DefaultPrefix, Group: group, Timeout: time.Minute, DryRun: true, Force: force, Notes: &notes}
-		_, _, err := usualMachine().Lock(t.Context(), c, id)
-		return notes.String(), err
+		m := usualMachine()
+		connect(m, store, group, &notes)
+		m.DryRun, m.Force = true, force
+		_, err := m.Lock(t.Context(), id, "")
+		return notes.String(), m.ExplainLock(err)
 	}
 	passes := func(id string, force bool, warning string) {
 		t.Helper()
@@ -72,7 +84,7 @@ func TestLockOfAnotherMachineObeysItsStandbys(t *testing.T) {
 
 	testenv.Must(t, standby.Leave(t.Context(), "stopped"))
 	_, err = lock("b", false)
-	if refused, ok := errors.AsType[*Error](err); !ok || !refused.Reasons.Has(reason.Standby) {
+	if refused, ok := errors.AsType[*advice.Error](err); !ok || !refused.Reasons.Has(reason.Standby) {
 		t.Errorf("lock of the last ready candidate returns %v", err)
 	}
 	passes("b", true, "ignoring the rule standby")
@@ -84,7 +96,7 @@ func TestLockOfAnotherMachineObeysItsStandbys(t *testing.T) {
 }
 
 func TestHintSaysThatForceDoesNotPassTheLimits(t *testing.T) {
-	hint := usualMachine().howToOverride(&Client{}, rules.Lock, reason.List{{Code: reason.Quorum}})
+	hint := usualMachine().howToOverride(rules.Lock, reason.List{{Code: reason.Quorum}})
 	if !strings.Contains(hint, "add --force. The limits still apply") {
 		t.Errorf("the hint is %q", hint)
 	}

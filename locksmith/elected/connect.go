@@ -1,4 +1,4 @@
-package app
+package elected
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 const listTimeout = 5 * time.Second
 
-// Connector returns a Connect for a [ServiceRequest]. Only one goroutine may call that.
+// Connector returns a Connect for a [Request]. Only one goroutine may call that.
 //
 // A folder of credentials names all members, but the secret alone leads only to the one on this machine. A service must outlast
 // that member, so such a client also gets the members that the cluster has listed last.

@@ -1,4 +1,4 @@
-package app
+package action
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/advice"
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/control"
@@ -38,7 +39,7 @@ func newRebooting(t *testing.T) *rebooting {
 	id, err := usual.Machine.ReadID()
 	testenv.Need(t, err) // some containers have no machine ID
 	r := &rebooting{T: t, logind: bustest.StartLogind(t), id: id, machine: &Machine{
-		agent: control.SettingsOf(&usual), stateDir: statedir.Dir(t.TempDir() + "/state"),
+		Agent: control.SettingsOf(&usual), StateDir: statedir.Dir(t.TempDir() + "/state"),
 	}}
 	client, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{coorddtest.Start(t)}, Timeout: 10 * time.Second})
 	if err != nil {
@@ -67,14 +68,14 @@ func (r *rebooting) run() (string, error) {
 	if r.dryRun {
 		group.DryRun()
 	}
-	c := &Client{Store: r.store, Prefix: slots.DefaultPrefix, Group: group, Timeout: 10 * time.Second, DryRun: r.dryRun, By: "alice", Notes: r.Output()}
-	result, err := r.machine.Reboot(r.Context(), c, "a new disk")
+	m := *r.machine
+	connect(&m, r.store, group, r.Output())
+	m.Timeout, m.DryRun = 10*time.Second, r.dryRun
+	slot, err := m.Reboot(r.Context(), "alice", "a new disk")
 	if err != nil {
-		return "", err
+		return "", m.ExplainReboot(err)
 	}
-	var text strings.Builder
-	result.WriteText(&text)
-	return text.String(), nil
+	return m.DescribeReboot(slot), nil
 }
 
 // says checks the text of an error that is about the reboot.
@@ -130,7 +131,7 @@ func TestReboot(t *testing.T) {
 	if h := r.holders(); len(h) != 1 || !strings.HasSuffix(h[0].Reason, ": a new disk") {
 		t.Errorf("after the reboot request, the holders are %+v; want this machine with the reason", h)
 	}
-	if boots := journal.Boots(r.machine.stateDir); !slices.Equal(boots, []string{boot}) {
+	if boots := journal.Boots(r.machine.StateDir); !slices.Equal(boots, []string{boot}) {
 		t.Errorf("the machine remembers the boots %q, want %q", boots, boot)
 	}
 }
@@ -230,7 +231,7 @@ func TestRebootOfUnhealthy(t *testing.T) {
 		for _, r.dryRun = range []bool{true, false} {
 			_, err := r.run()
 			r.says(err, "not healthy yet")
-			if f, ok := errors.AsType[*Error](err); ok && !strings.Contains(f.Hint, "systemctl reboot") {
+			if f, ok := errors.AsType[*advice.Error](err); ok && !strings.Contains(f.Hint, "systemctl reboot") {
 				t.Errorf("the hint is %q, want one with \"systemctl reboot\"", f.Hint)
 			}
 		}
@@ -269,13 +270,13 @@ func TestSendNeedReboot(t *testing.T) {
 
 func TestRebootKeepsTheQuorum(t *testing.T) {
 	r := newRebooting(t)
-	r.machine.agent.Source = control.FromAgent
+	r.machine.Agent.Source = control.FromAgent
 	r.dryRun = true
 	if _, err := r.run(); err != nil {
 		t.Errorf("on the only member, where waiting cannot help: %v", err)
 	}
 	r.dryRun = false
-	r.machine.agent.Machine.StoreMember = "unknown"
+	r.machine.Agent.Machine.StoreMember = "unknown"
 	_, err := r.run()
 	r.says(err, `the store has no member named "unknown"`)
 	if h, asked := r.holders(), r.logind.State().Reboots; len(h) > 0 || len(asked) > 0 {
@@ -311,8 +312,8 @@ func TestLockKnowsWhatTheAgentKnows(t *testing.T) {
 	testenv.Must(t, errors.Join(r.group.Report(t.Context(), lease.ID, canary), r.group.Report(t.Context(), lease.ID, late)))
 
 	var notes strings.Builder
-	c := &Client{Store: r.store, Prefix: slots.DefaultPrefix, Group: r.group, Timeout: time.Minute, Notes: &notes}
-	_, _, err = r.machine.Lock(t.Context(), c, "web-2")
+	connect(r.machine, r.store, r.group, &notes)
+	_, err = r.machine.Lock(t.Context(), "web-2", "")
 	testenv.Must(t, err)
 	if h := r.holders(); len(h) != 1 || h[0].ID != late.ID || !strings.Contains(notes.String(), "no canary has run kernel "+late.NextKernel) {
 		t.Errorf("the holders are %+v, after the warnings %q", h, notes.String())
@@ -322,18 +323,18 @@ func TestLockKnowsWhatTheAgentKnows(t *testing.T) {
 // TestRebootWithoutADrain: where no agent can run the hooks, only --force reboots the machine.
 func TestRebootWithoutADrain(t *testing.T) {
 	for want, change := range map[string]func(*Machine){
-		"locksmithd is not running":    func(m *Machine) { m.agent.Source = control.FromFiles },
-		"systemctl restart locksmithd": func(m *Machine) { m.agent.Source = control.FromAgent },
-		"cannot be read":               func(m *Machine) { m.agentErr, m.agent.Rules.HasHooks = errors.New("a typo"), false },
+		"locksmithd is not running":    func(m *Machine) { m.Agent.Source = control.FromFiles },
+		"systemctl restart locksmithd": func(m *Machine) { m.Agent.Source = control.FromAgent },
+		"cannot be read":               func(m *Machine) { m.AgentErr, m.Agent.Rules.HasHooks = errors.New("a typo"), false },
 	} {
 		t.Run(want, func(t *testing.T) {
 			r := newRebooting(t)
-			r.machine.agent.Rules.HasHooks = true
+			r.machine.Agent.Rules.HasHooks = true
 			change(r.machine)
 			for _, r.dryRun = range []bool{true, false} {
 				_, err := r.run()
 				r.says(err, want)
-				if f, ok := errors.AsType[*Error](err); !ok || !strings.Contains(f.Hint, "add --force") {
+				if f, ok := errors.AsType[*advice.Error](err); !ok || !strings.Contains(f.Hint, "add --force") {
 					t.Errorf("the error %#v does not name --force", err)
 				}
 			}
