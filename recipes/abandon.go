@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -66,11 +67,11 @@ func (e *entry) tryRemove() (gone bool) {
 	if e.unanswered != 1 || e.revision != 0 || e.named {
 		return false
 	}
-	there := clientv3.Compare(clientv3.CreateRevision(e.key), ">", 0)
+	there := txn.Exists(e.key)
 	period := e.session.ttl / 3
 	for waited := time.Duration(0); waited < maxCheckInterval; waited += period {
 		removed, err := e.session.applyIf(e.session.ctx, there, e.deletes()...)
-		if removed || sent == nil || err != nil && !isDenied(err) { // a denial probably awaits the creation too
+		if removed || sent == nil || err != nil && !txn.IsDenied(err) { // a denial probably awaits the creation too
 			return removed
 		}
 
@@ -98,7 +99,7 @@ func (e *entry) keepRemoving(remove removeFunc, tried func()) {
 			_, err := remove(ctx)
 			return err
 		})
-		gone := err == nil && !e.mayReturn() || isDenied(err) && e.wasDenied()
+		gone := err == nil && !e.mayReturn() || txn.IsDenied(err) && e.wasDenied()
 		tried()
 
 		if gone || !retry.Sleep(e.session.ctx, backoff) {
@@ -119,8 +120,8 @@ func (e *entry) wasDenied() bool {
 	s, exists := e.session, false
 	err := s.try(s.ctx, func(ctx context.Context) error {
 		if e.ambiguous() && !e.inEtcdLayout() {
-			bury := transaction{then: []clientv3.Op{s.put(e.tombstone(), "")}}
-			if _, err := s.hedged(coordv1.WithReserve(ctx), bury); err != nil && !isDenied(err) {
+			bury := txn.Txn{Then: []clientv3.Op{s.put(e.tombstone(), "")}}
+			if _, err := s.hedged(coordv1.WithReserve(ctx), bury); err != nil && !txn.IsDenied(err) {
 				return err
 			}
 		}

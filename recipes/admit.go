@@ -8,6 +8,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/slotset"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // The first waiter of a semaphore also grants slots to the waiters behind it, in the same transaction, while slots are
@@ -20,7 +24,7 @@ const maxAdmitted = 50
 
 // slotRequest is the value of a waiter's key in the queue.
 type slotRequest struct {
-	Holder
+	keys.Holder
 	// Admit allows the first in the queue to grant slots to this waiter. Earlier releases do not set it, and with a lock delay
 	// only the waiter itself knows the second lease.
 	Admit bool `json:"admit,omitempty"`
@@ -67,22 +71,22 @@ func (r *limitedRequest) fill(w *waiter) error {
 		request.Admit, request.Weight = false, r.seen.room(request.Weight)
 	}
 
-	w.value = toJSON(request)
+	w.value = keys.JSON(request)
 	w.puts = []clientv3.Op{w.session.put(w.key, w.value)}
 	return nil
 }
 
-// assignSlots gives w the lowest free slots and returns all slots that are taken then.
-func (w *Holder) assignSlots(taken slots) slots {
-	mine := lowest(taken, w.Weight)
-	w.Slots = mine.String()
-	return union(taken, mine)
+// assignSlots gives a holder the lowest free slots, and returns all slots that are taken then.
+func assignSlots(who *keys.Holder, taken slotset.Set) slotset.Set {
+	mine := slotset.Lowest(taken, who.Weight)
+	who.Slots = mine.String()
+	return slotset.Union(taken, mine)
 }
 
 // readOldest reads the oldest waiters of a queue, in their order.
 func readOldest(path string, limit int64, opts ...clientv3.OpOption) clientv3.Op {
 	oldestFirst := clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend)
-	return clientv3.OpGet(path+queueDir, append(opts, clientv3.WithPrefix(), oldestFirst, clientv3.WithLimit(limit))...)
+	return clientv3.OpGet(path+keys.QueueDir, append(opts, clientv3.WithPrefix(), oldestFirst, clientv3.WithLimit(limit))...)
 }
 
 // maxWeight returns the largest weight of the given waiters, whose values are in queue.
@@ -99,7 +103,7 @@ func maxWeight(waiters, queue []*mvccpb.KeyValue) (weight int64) {
 
 // admitOthers completes g with grants for the waiters that entered the queue after a revision, in queue order. It stops
 // at a waiter that needs more slots than are free or does not allow it.
-func (g *grant) admitOthers(path string, queue []*mvccpb.KeyValue, after int64, taken slots, limit int64) *grant {
+func (g *grant) admitOthers(path string, queue []*mvccpb.KeyValue, after int64, taken slotset.Set, limit int64) *grant {
 	alone, admitted := g.withTaken(path, taken), 0
 	for _, kv := range queue {
 		if kv.CreateRevision <= after {
@@ -107,14 +111,14 @@ func (g *grant) admitOthers(path string, queue []*mvccpb.KeyValue, after int64, 
 		}
 		var request slotRequest
 		err := json.Unmarshal(kv.Value, &request)
-		if err != nil || !request.Admit || request.Weight < 1 || taken.count()+request.Weight > limit {
+		if err != nil || !request.Admit || request.Weight < 1 || taken.Count()+request.Weight > limit {
 			break
 		}
-		attempt := strings.TrimPrefix(string(kv.Key), path+queueDir)
-		taken = request.assignSlots(taken)
-		g.when = append(g.when, createdAt(string(kv.Key), kv.CreateRevision))
+		attempt := strings.TrimPrefix(string(kv.Key), path+keys.QueueDir)
+		taken = assignSlots(&request.Holder, taken)
+		g.when = append(g.when, txn.CreatedAt(string(kv.Key), kv.CreateRevision))
 		g.puts = append(g.puts, clientv3.OpDelete(string(kv.Key), clientv3.WithPrefix()),
-			clientv3.OpPut(path+holdersDir+attempt, request.Holder.String(), clientv3.WithLease(clientv3.LeaseID(kv.Lease))))
+			clientv3.OpPut(path+keys.HoldersDir+attempt, request.Holder.String(), clientv3.WithLease(clientv3.LeaseID(kv.Lease))))
 		admitted++
 	}
 	if admitted == 0 {

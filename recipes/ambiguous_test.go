@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // These tests check requests that arrive late. Each test holds back a transaction, lets its repetition succeed, and
@@ -45,8 +46,8 @@ func (f *fixture) holdBack(faults *faults, which func(*pb.TxnRequest) bool) (del
 func puts(dir string) func(*pb.TxnRequest) bool {
 	return func(req *pb.TxnRequest) bool {
 		for _, op := range req.Success {
-			if key := string(op.GetRequestPut().GetKey()); len(key) > 2*attemptBytes && isAttemptID(key[len(key)-2*attemptBytes:]) {
-				if at := len(key) - 2*attemptBytes - len(dir); at > 0 && key[at:at+len(dir)] == dir {
+			if key := string(op.GetRequestPut().GetKey()); len(key) > keys.AttemptDigits && keys.IsAttempt(key[len(key)-keys.AttemptDigits:]) {
+				if at := len(key) - keys.AttemptDigits - len(dir); at > 0 && key[at:at+len(dir)] == dir {
 					return true
 				}
 			}
@@ -69,20 +70,20 @@ func TestLatePlaceInTheQueueOfASemaphore(t *testing.T) {
 	f := newFixture(t, faults.option())
 	s, ctx := f.semaphore(f.session, 1), t.Context()
 	first := f.mustHold(s.Acquire(ctx, 1))
-	deliver := f.holdBack(&faults, puts(queueDir))
+	deliver := f.holdBack(&faults, puts(keys.QueueDir))
 	later := f.later(acquire(s, 1))
 	f.awaitWaiting(s, 1)
 	f.unlock(first)
 	f.unlock(f.await(later))
 	deliver()
-	f.empty(s.path, queueDir, holdersDir)
+	f.empty(s.path, keys.QueueDir, keys.HoldersDir)
 }
 
 func TestLateWriterAfterADowngrade(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
 	m, other, ctx := f.rw(f.session, "one"), f.rw(openSession(t, f.client, 60), "one"), t.Context()
-	deliver := f.holdBack(&faults, puts(writersDir))
+	deliver := f.holdBack(&faults, puts(keys.WritersDir))
 	reading := f.mustHold(m.Downgrade(ctx, f.mustHold(m.Lock(ctx))))
 	beside := f.mustHold(other.RLock(ctx))
 	deliver()
@@ -91,7 +92,7 @@ func TestLateWriterAfterADowngrade(t *testing.T) {
 	}
 	f.unlock(beside)
 	f.unlock(reading)
-	f.empty(m.path, queueDir)
+	f.empty(m.path, keys.QueueDir)
 }
 
 func TestLateUpgradeAfterADowngrade(t *testing.T) {
@@ -99,21 +100,21 @@ func TestLateUpgradeAfterADowngrade(t *testing.T) {
 	f := newFixture(t, faults.option())
 	m, ctx := f.rw(f.session, "one"), t.Context()
 	reading := f.mustHold(m.RLock(ctx))
-	deliver := f.holdBack(&faults, puts(writersDir))
+	deliver := f.holdBack(&faults, puts(keys.WritersDir))
 	reading = f.mustHold(m.Downgrade(ctx, f.mustHold(m.TryUpgrade(ctx, reading))))
 	deliver()
 	f.unlock(reading)
-	f.empty(m.path, queueDir)
+	f.empty(m.path, keys.QueueDir)
 }
 
 func TestLateReaderAfterAnUpgrade(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
 	m, ctx := f.rw(f.session, "one"), t.Context()
-	deliver := f.holdBack(&faults, puts(readersDir))
+	deliver := f.holdBack(&faults, puts(keys.ReadersDir))
 	f.unlock(f.mustHold(m.TryUpgrade(ctx, f.mustHold(m.RLock(ctx)))))
 	deliver()
-	f.empty(m.path, queueDir)
+	f.empty(m.path, keys.QueueDir)
 }
 
 func TestLateLeaderAfterATransfer(t *testing.T) {
@@ -121,7 +122,7 @@ func TestLateLeaderAfterATransfer(t *testing.T) {
 	f := newFixture(t, faults.option())
 	ctx := t.Context()
 	e := NewElection(f.session, "one", &ElectionOptions{Prefix: f.options.Prefix})
-	deliver := f.holdBack(&faults, puts(holdersDir))
+	deliver := f.holdBack(&faults, puts(keys.HoldersDir))
 	first, err := e.Campaign(ctx, "first")
 	if err != nil {
 		t.Fatal(err)
@@ -134,7 +135,7 @@ func TestLateLeaderAfterATransfer(t *testing.T) {
 		}
 		second <- l
 	}()
-	f.awaitKeys(e.path+queueDir, 2) // a candidate has two keys
+	f.awaitKeys(e.path+keys.QueueDir, 2) // a candidate has two keys
 	places, err := e.Places(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -156,14 +157,14 @@ func TestLateCandidateAfterATransfer(t *testing.T) {
 	f := newFixture(t, faults.option())
 	e := f.election(f.session)
 	first := f.campaign(e, "first")
-	deliver := f.holdBack(&faults, puts(queueDir))
+	deliver := f.holdBack(&faults, puts(keys.QueueDir))
 	second := f.campaignLater(t.Context(), e, "second")
 	if err := first.Transfer(t.Context(), f.awaitStanding(e, 1)[0].Key); err != nil {
 		t.Fatal(err)
 	}
 	f.resign(f.awaitTerm(second))
 	deliver()
-	f.empty(e.path, queueDir, holdersDir)
+	f.empty(e.path, keys.QueueDir, keys.HoldersDir)
 }
 
 func TestLateProclaimAndLateLimit(t *testing.T) {
@@ -217,7 +218,7 @@ func TestReturningAnItemTwiceKeepsTheNextClaim(t *testing.T) {
 		t.Errorf("TryClaim of a claimed item: %v, want ErrLocked", err)
 	}
 	f.ack(second)
-	f.empty(q.path, claimsDir, holdersDir, itemsDir)
+	f.empty(q.path, keys.ClaimsDir, keys.HoldersDir, keys.ItemsDir)
 }
 
 // The same if the consumer does not know whether its claim succeeded.
@@ -230,7 +231,7 @@ func TestCancelledClaimKeepsTheNextClaim(t *testing.T) {
 	var second *Delivery
 	var deliver func(context.Context) error
 	faults.set(func(_ context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
-		if puts(holdersDir)(req) {
+		if puts(keys.HoldersDir)(req) {
 			faults.set(nil)
 			deliver, second = send, f.claim(q)
 			cancel()
@@ -249,7 +250,7 @@ func TestCancelledClaimKeepsTheNextClaim(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.ack(f.claim(q))
-	f.empty(q.path, claimsDir, holdersDir, itemsDir)
+	f.empty(q.path, keys.ClaimsDir, keys.HoldersDir, keys.ItemsDir)
 }
 
 // A released attempt cannot acquire again: a process that resumes it late must get an error at once.
@@ -257,7 +258,7 @@ func TestReleasedAttemptCannotAcquire(t *testing.T) {
 	f := newFixture(t)
 	ctx := t.Context()
 	m, s, e := *f.options, SemaphoreOptions{Prefix: f.semaphores(), Limit: 1}, ElectionOptions{Prefix: f.options.Prefix + "-elections"}
-	m.Attempt, s.Attempt, e.Attempt = newAttemptID(), newAttemptID(), newAttemptID()
+	m.Attempt, s.Attempt, e.Attempt = keys.NewAttempt(), keys.NewAttempt(), keys.NewAttempt()
 	campaign := func(ctx context.Context) (*Hold, error) {
 		l, err := NewElection(f.session, "one", &e).Campaign(ctx, "")
 		if err != nil {
@@ -274,7 +275,7 @@ func TestReleasedAttemptCannotAcquire(t *testing.T) {
 			t.Errorf("%s: second use of a released attempt: %v, want ErrLost", what, err)
 		}
 	}
-	f.empty(f.options.Prefix, "/one"+queueDir, "/two"+queueDir, "/three"+queueDir, "-semaphores/one"+queueDir, "-elections/one"+queueDir)
+	f.empty(f.options.Prefix, "/one"+keys.QueueDir, "/two"+keys.QueueDir, "/three"+keys.QueueDir, "-semaphores/one"+keys.QueueDir, "-elections/one"+keys.QueueDir)
 	rw := NewRWMutex(f.session, "four", &m)
 	f.mustHold(rw.RLock(ctx))
 	if _, err := rw.Lock(ctx); !errors.Is(err, ErrKeyDeleted) {
@@ -295,7 +296,7 @@ func TestAskedReaderUpgrades(t *testing.T) {
 	}
 	<-reading.ReleaseAsked()
 	f.unlock(f.mustHold(m.TryUpgrade(ctx, reading)))
-	f.empty(m.path, queueDir)
+	f.empty(m.path, keys.QueueDir)
 }
 
 func TestChangedEpochEndsUpgradesAndTransfers(t *testing.T) {
@@ -377,7 +378,7 @@ func TestNoSpaceMayHaveBeenApplied(t *testing.T) {
 	if _, err := m.Lock(t.Context()); !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Fatal(err)
 	}
-	f.empty(m.path, queueDir)
+	f.empty(m.path, keys.QueueDir)
 }
 
 // There is no space for the mark of an attempt in doubt. Its lock is released nevertheless, and the mark follows when
@@ -389,17 +390,17 @@ func TestNoSpaceForTheTombstone(t *testing.T) {
 	deliver := f.holdBack(&faults, isEnqueue)
 	h := f.lock(m)
 	faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
-		if puts(abandonedDir)(req) {
+		if puts(keys.TombstonesDir)(req) {
 			return status.Error(codes.ResourceExhausted, "coordd: the prefix has 1 of at most 1 keys")
 		}
 		return send(ctx)
 	})
 	f.unlock(h)
-	f.empty(m.path, queueDir)
+	f.empty(m.path, keys.QueueDir)
 	deliver()
 	faults.set(nil)
-	f.awaitKeys(m.path+abandonedDir, 1)
-	f.empty(m.path, queueDir)
+	f.awaitKeys(m.path+keys.TombstonesDir, 1)
+	f.empty(m.path, keys.QueueDir)
 }
 
 func TestTooManyRequestsIsRetried(t *testing.T) {
@@ -451,7 +452,7 @@ func TestListReadsOneRevision(t *testing.T) {
 	prefix := f.options.Prefix
 	var ops []clientv3.Op
 	for range 2*listPage + 100 {
-		ops = append(ops, clientv3.OpPut(prefix+"/one"+writersDir+newAttemptID(), ""))
+		ops = append(ops, clientv3.OpPut(prefix+"/one"+keys.WritersDir+keys.NewAttempt(), ""))
 		if len(ops) == 100 {
 			if _, err := f.client.Txn(t.Context()).Then(ops...).Commit(); err != nil {
 				t.Fatal(err)
@@ -459,7 +460,7 @@ func TestListReadsOneRevision(t *testing.T) {
 			ops = nil
 		}
 	}
-	all, err := List(t.Context(), growingKV{f.client, prefix + "/two" + writersDir + newAttemptID()}, prefix)
+	all, err := List(t.Context(), growingKV{f.client, prefix + "/two" + keys.WritersDir + keys.NewAttempt()}, prefix)
 	if err != nil || len(all) != 1 || len(all[0].Places) != 2*listPage+100 {
 		t.Errorf("List returned %d names, %v, want one with all places", len(all), err)
 	}
@@ -482,20 +483,20 @@ func TestLockAllLosesALock(t *testing.T) {
 		t.Errorf("LockAll after the loss of a lock: %v, want ErrLost", err)
 	}
 	f.unlock(held)
-	f.empty(b.path, queueDir)
+	f.empty(b.path, keys.QueueDir)
 }
 
 func TestAttemptOfAnotherSessionStays(t *testing.T) {
 	var faults faults
 	f := newFixture(t)
 	m, s, ctx := *f.options, SemaphoreOptions{Prefix: f.semaphores(), Limit: 1}, t.Context()
-	m.Attempt, s.Attempt = newAttemptID(), newAttemptID()
+	m.Attempt, s.Attempt = keys.NewAttempt(), keys.NewAttempt()
 	lock, slot := f.mustHold(NewMutex(f.session, "one", &m).Lock(ctx)), f.mustHold(NewSemaphore(f.session, "one", &s).Acquire(ctx, 1))
 	other := openSession(t, dial(t, startServer(t), faults.option()), 60)
 	for what, take := range map[string]func(context.Context) (*Hold, error){
 		"lock": NewMutex(other, "one", &m).Lock, "semaphore": acquire(NewSemaphore(other, "one", &s), 1),
 	} {
-		f.holdBack(&faults, func(req *pb.TxnRequest) bool { return puts(writersDir)(req) || puts(holdersDir)(req) })
+		f.holdBack(&faults, func(req *pb.TxnRequest) bool { return puts(keys.WritersDir)(req) || puts(keys.HoldersDir)(req) })
 		if _, err := take(ctx); !errors.Is(err, ErrAttemptTaken) {
 			t.Errorf("%s with another session's attempt: %v", what, err)
 		}
@@ -510,7 +511,7 @@ func TestAttemptOfAnotherSessionStays(t *testing.T) {
 func TestTryLockOfAnAttemptThatWaits(t *testing.T) {
 	f := newFixture(t)
 	options, ctx := *f.options, t.Context()
-	options.Attempt = newAttemptID()
+	options.Attempt = keys.NewAttempt()
 	m := NewMutex(f.session, "one", &options)
 	held := f.lock(f.mutex(f.session, "one"))
 	waiting := f.lockLater(ctx, m)
@@ -558,7 +559,7 @@ func TestConcurrentUpgrades(t *testing.T) {
 		} else if unlocked != nil {
 			t.Errorf("Unlock and TryUpgrade both failed: %v, %v", unlocked, o.err)
 		}
-		f.empty(m.path, queueDir)
+		f.empty(m.path, keys.QueueDir)
 	}
 }
 
@@ -588,7 +589,7 @@ func TestLateUpgrade(t *testing.T) {
 	f := newFixture(t, faults.option())
 	rw, ctx := f.rw(f.session, "one"), t.Context()
 	reader, other := f.mustHold(rw.RLock(ctx)), f.mustHold(rw.RLock(ctx))
-	deliver := f.holdBack(&faults, puts(writersDir))
+	deliver := f.holdBack(&faults, puts(keys.WritersDir))
 	if _, err := rw.TryUpgrade(ctx, reader); !errors.Is(err, ErrLocked) {
 		t.Fatalf("TryUpgrade beside another reader: %v, want ErrLocked", err)
 	}
@@ -599,7 +600,7 @@ func TestLateUpgrade(t *testing.T) {
 
 	fresh := f.rw(f.session, "two")
 	reader = f.mustHold(fresh.RLock(ctx))
-	deliver = f.holdBack(&faults, puts(writersDir))
+	deliver = f.holdBack(&faults, puts(keys.WritersDir))
 	f.mustHold(fresh.Downgrade(ctx, f.mustHold(fresh.TryUpgrade(ctx, reader))))
 	deliver()
 	f.unlock(f.mustHold(fresh.TryRLock(ctx)))

@@ -11,11 +11,9 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
-
-// notesDir has the requests to release that could not get their holder's lease, by attempt. It sorts between holdersDir
-// and queueDir, so the read of all places includes it.
-const notesDir = "/n/"
 
 // signalSeconds is how long a request stays below the holder's key if its sender fails before it has taken it away.
 const signalSeconds = 10
@@ -32,7 +30,7 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 	case len(reason) > MaxReasonBytes:
 		return fmt.Errorf("recipes: reason has %d bytes, at most %d", len(reason), MaxReasonBytes)
 	}
-	by := s.holder(reason)
+	by := Holder(s.holder(reason))
 	return s.perform(ctx, "ask "+p.Key+" to release", func(ctx context.Context) error {
 		return s.retry(ctx, func(ctx context.Context) error { return newThirdParty(s.client).askToRelease(ctx, p, by) })
 	})
@@ -41,11 +39,11 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 // askToRelease puts the request below the holder's key, where the holder watches. The error is ErrKeyDeleted if that
 // key is gone.
 func (t thirdParty) askToRelease(ctx context.Context, p Place, by Holder) error {
-	resp, _, err := t.send(coordv1.WithReserve(ctx), transaction{
-		when: []clientv3.Cmp{createdAt(p.Key, p.Revision)},
-		then: []clientv3.Op{clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(p.Lease))},
+	resp, _, err := t.send(coordv1.WithReserve(ctx), txn.Txn{
+		If:   []clientv3.Cmp{txn.CreatedAt(p.Key, p.Revision)},
+		Then: []clientv3.Op{clientv3.OpPut(p.Key+keys.AskSuffix, by.String(), clientv3.WithLease(p.Lease))},
 	})
-	if _, _, _, hasNotes := splitKey(p.Key); hasNotes && isDenied(err) {
+	if _, _, _, hasNotes := keys.Split(p.Key); hasNotes && txn.IsDenied(err) {
 		return t.askWithoutLease(ctx, p, by)
 	}
 	if storeerr.Is(err, rpctypes.ErrLeaseNotFound) || (err == nil && !resp.Succeeded) {
@@ -62,11 +60,11 @@ func (t thirdParty) askWithoutLease(ctx context.Context, p Place, by Holder) err
 		return err
 	}
 
-	resp, repeated, err := t.send(coordv1.WithReserve(ctx), transaction{
-		when: []clientv3.Cmp{createdAt(p.Key, p.Revision)},
-		then: []clientv3.Op{
-			clientv3.OpPut(p.Key+askSuffix, by.String(), clientv3.WithLease(signal)),
-			clientv3.OpPut(noteKey(p.Key), by.String()),
+	resp, repeated, err := t.send(coordv1.WithReserve(ctx), txn.Txn{
+		If: []clientv3.Cmp{txn.CreatedAt(p.Key, p.Revision)},
+		Then: []clientv3.Op{
+			clientv3.OpPut(p.Key+keys.AskSuffix, by.String(), clientv3.WithLease(signal)),
+			clientv3.OpPut(keys.Note(p.Key), by.String()),
 		},
 	})
 	t.revoke(ctx, signal)
@@ -75,7 +73,7 @@ func (t thirdParty) askWithoutLease(ctx context.Context, p Place, by Holder) err
 	}
 
 	if resp.Succeeded || repeated {
-		t.expireLater(ctx, noteKey(p.Key))
+		t.expireLater(ctx, keys.Note(p.Key))
 	}
 	if !resp.Succeeded {
 		return ErrKeyDeleted
@@ -83,21 +81,15 @@ func (t thirdParty) askWithoutLease(ctx context.Context, p Place, by Holder) err
 	return nil
 }
 
-// noteKey returns the key of the note for the holder with this key.
-func noteKey(key string) string {
-	path, _, attempt, _ := splitKey(key)
-	return path + notesDir + attempt
-}
-
 // readAsks returns the reads of the requests to the holder with this key.
 func readAsks(key string, opts ...clientv3.OpOption) []clientv3.Op {
-	return []clientv3.Op{clientv3.OpGet(key+askSuffix, opts...), clientv3.OpGet(noteKey(key), opts...)}
+	return []clientv3.Op{clientv3.OpGet(key+keys.AskSuffix, opts...), clientv3.OpGet(keys.Note(key), opts...)}
 }
 
 // lastAsk returns the latest request in the answers to readAsks, or nil. created is the create revision of the holder's
 // key: an older note was for an earlier attempt with the same name.
 func lastAsk(resp *clientv3.TxnResponse, created int64) *mvccpb.KeyValue {
-	request, note := keyOf(resp, 0), keyOf(resp, 1)
+	request, note := txn.Key(resp, 0), txn.Key(resp, 1)
 	if note.GetModRevision() > max(created, request.GetModRevision()) {
 		return note
 	}
@@ -112,8 +104,8 @@ func addNotes(places map[string]*Place, kvs []*mvccpb.KeyValue) {
 		if p == nil || p.AskedBy != nil || kv.ModRevision <= p.Revision {
 			continue
 		}
-		if key == noteKey(p.Key) {
-			p.AskedBy = askerOf(kv)
+		if key == keys.Note(p.Key) {
+			p.AskedBy = (*Holder)(keys.ParseHolder(kv.Value))
 		}
 	}
 }

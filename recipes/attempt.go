@@ -11,6 +11,8 @@ import (
 
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Attempt is an acquisition that is known only by its name, as in MutexOptions.Attempt. Other processes may continue it
@@ -85,10 +87,10 @@ func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err erro
 
 func (s sighting) removeIfUnchanged(ctx context.Context) (removed bool, err error) {
 	err = s.session.retry(ctx, func(ctx context.Context) error {
-		resp, _, err := s.commitRemoval(ctx, transaction{when: s.still, then: s.deletes()})
+		resp, _, err := s.commitRemoval(ctx, txn.Txn{If: s.still, Then: s.deletes()})
 		if storeerr.Is(err, rpctypes.ErrPermissionDenied) && s.state == Released && s.mirror != "" {
 			// A user without permissions for etcd's layout has left no key there.
-			resp, _, err = s.commitRemoval(ctx, transaction{when: s.still})
+			resp, _, err = s.commitRemoval(ctx, txn.Txn{If: s.still})
 		}
 		removed = err == nil && resp.Succeeded
 		return err
@@ -107,7 +109,7 @@ func (a *Attempt) lookAtGrant(ctx context.Context) (sighting, error) {
 		return lookAtHolder(ctx, p.holding)
 	}
 	err := p.waiting.find(ctx)
-	seen := sighting{p.waiting.entry, Waiting, []clientv3.Cmp{p.waiting.guard(), absent(p.holding.key)}}
+	seen := sighting{p.waiting.entry, Waiting, []clientv3.Cmp{p.waiting.guard(), txn.Absent(p.holding.key)}}
 	if p.waiting.revision == 0 {
 		seen.state = Released
 	}
@@ -122,8 +124,8 @@ func lookAtHolder(ctx context.Context, h *entry) (sighting, error) {
 	}
 
 	about, err := h.readAbout(ctx)
-	if isPending(about) {
-		seen.state, seen.still = Waiting, append(seen.still, unchanged(about))
+	if keys.IsPending(about) {
+		seen.state, seen.still = Waiting, append(seen.still, txn.Unchanged(about))
 	}
 	return seen, err
 }
@@ -133,14 +135,14 @@ func lookAtHolder(ctx context.Context, h *entry) (sighting, error) {
 func (a *Attempt) lookAtLock(ctx context.Context) (sighting, error) {
 	l := lock{contended: a.of, hasReaders: true}
 	if strings.HasPrefix(l.path, DefaultLockPrefix+"/") { // only those can be in both layouts
-		l.mirrorPath = etcdPath(lockName(l.path))
+		l.mirrorPath = keys.EtcdPath(keys.Name(l.path))
 	}
 	w, err := l.findWaiter(ctx, fence.Exclusive)
 	if err != nil {
 		return sighting{}, err
 	}
 	// Both modes: the writer's key in etcd's layout is a prefix of the reader's.
-	nowhere := sighting{w.entry, Released, []clientv3.Cmp{absent(w.key), absent(l.path + readersDir + l.attempt)}}
+	nowhere := sighting{w.entry, Released, []clientv3.Cmp{txn.Absent(w.key), txn.Absent(l.path + keys.ReadersDir + l.attempt)}}
 	if w.revision == 0 {
 		if w, err = l.findWaiter(ctx, fence.Shared); err != nil || w.revision == 0 {
 			return nowhere, err
@@ -153,7 +155,7 @@ func (a *Attempt) lookAtLock(ctx context.Context) (sighting, error) {
 	case err != nil:
 		return sighting{}, err
 	case ahead != nil:
-		seen.state, seen.still = Waiting, append(seen.still, createdAt(ahead.key, ahead.revision))
+		seen.state, seen.still = Waiting, append(seen.still, txn.CreatedAt(ahead.key, ahead.revision))
 	}
 	return seen, nil
 }
@@ -165,12 +167,12 @@ func (l *lock) findWaiter(ctx context.Context, mode fence.Mode) (*waiter, error)
 	if err := found.find(ctx); err != nil || found.revision == 0 {
 		return found, err
 	}
-	value := parseEntryValue(found.value)
+	value := keys.ParseEntryValue(found.value)
 	entered := *l
 	entered.outlivesMirror = value.Mirrored
 	entered.mirrorPath = ""
-	if value.hasMirror() {
-		entered.mirrorPath = etcdPath(lockName(l.path))
+	if value.HasMirror() {
+		entered.mirrorPath = keys.EtcdPath(keys.Name(l.path))
 	}
 	w := entered.newWaiter(mode)
 	w.revision, w.value = found.revision, found.value

@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // borrow returns another session over the fixture's lease, as a server has for each call of its client.
@@ -52,7 +54,7 @@ func TestWithdrawRemovesNoGrant(t *testing.T) {
 	for _, kind := range Kinds()[:3] {
 		for _, waited := range []bool{true, false} {
 			var faults faults
-			f, attempt := newFixture(t, faults.option()), newAttemptID()
+			f, attempt := newFixture(t, faults.option()), keys.NewAttempt()
 			kind.Prefix = f.options.Prefix
 			first := f.mustHold(f.acquireKind(f.Context(), f.session, kind, ""))
 			if waited {
@@ -87,7 +89,7 @@ func TestWithdrawRemovesNoGrant(t *testing.T) {
 // Without a tombstone, a late copy of the attempt can still be granted. The caller must not hear that it is over.
 func TestWithdrawWithoutSpace(t *testing.T) {
 	var faults faults
-	f, attempt := newFixture(t, faults.option()), newAttemptID()
+	f, attempt := newFixture(t, faults.option()), keys.NewAttempt()
 	kind, m := Kind{lockKind, f.options.Prefix}, f.mutex(f.session, "n")
 	f.lock(m)
 	f.leaveWaiting(kind, attempt)
@@ -110,8 +112,8 @@ func TestAttemptRefusesBadArguments(t *testing.T) {
 	f := newFixture(t)
 	lock := Kinds()[0]
 	for _, a := range []*Attempt{
-		NewAttempt(f.session, lock, "n", ""), NewAttempt(f.session, lock, "n", "../x"), NewAttempt(f.session, lock, "", newAttemptID()),
-		NewAttempt(f.session, Kinds()[3], "n", newAttemptID()), NewAttempt(f.session, Kind{}, "n", newAttemptID()),
+		NewAttempt(f.session, lock, "n", ""), NewAttempt(f.session, lock, "n", "../x"), NewAttempt(f.session, lock, "", keys.NewAttempt()),
+		NewAttempt(f.session, Kinds()[3], "n", keys.NewAttempt()), NewAttempt(f.session, Kind{}, "n", keys.NewAttempt()),
 	} {
 		if existed, err := a.Release(f.Context()); existed || err == nil {
 			t.Errorf("Release of %s returned %t, %v", a.of.path, existed, err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // refusal is a call with bad input. want is the expected error, nil for any error.
@@ -252,12 +253,12 @@ func TestBadSemaphores(t *testing.T) {
 			{"Limit of a new semaphore", fails(limited(0).Limit), ErrNoLimit},
 		})
 		for _, garbage := range []string{"abc", "", "-1", "1.5", "99999999999999999999"} {
-			f.store(limited(0).path+limitKey, garbage)
+			f.store(limited(0).path+keys.Limit, garbage)
 			f.refuse([]refusal{{"a stored limit of " + garbage, fails(acquire(limited(1), 1)), nil}, {"Limit of " + garbage, fails(limited(0).Limit), nil}})
 		}
-		f.store(limited(0).path+limitKey, "2")
+		f.store(limited(0).path+keys.Limit, "2")
 		for _, garbage := range []string{"", "no JSON", "{}", `{"slots":"5-3"}`, `{"slots":"0-9999999999"}`, "[]"} {
-			f.store(limited(0).path+holdersDir+"x", garbage)
+			f.store(limited(0).path+keys.HoldersDir+"x", garbage)
 			f.refuse([]refusal{{"a stored holder " + garbage, fails(acquire(limited(0), 1)), nil}})
 			if _, err := limited(0).Places(f.Context()); err != nil {
 				f.Errorf("Places with an invalid holder %q: %v", garbage, err)
@@ -286,9 +287,9 @@ func TestBadElections(t *testing.T) {
 		f.refuse([]refusal{
 			{"a transfer to an empty candidate", transfer(l, ""), ErrNoCandidate},
 			{"a transfer to garbage", transfer(l, "\x00/%"), ErrNoCandidate},
-			{"a transfer to a path", transfer(l, e.path+queueDir), ErrNoCandidate},
+			{"a transfer to a path", transfer(l, e.path+keys.QueueDir), ErrNoCandidate},
 			{"a transfer to the leader's key", transfer(l, l.Key()), ErrNoCandidate},
-			{"a transfer to the leader's own attempt", transfer(l, e.path+queueDir+l.hold.entry.attempt()), ErrNoCandidate},
+			{"a transfer to the leader's own attempt", transfer(l, e.path+keys.QueueDir+l.hold.entry.attempt()), ErrNoCandidate},
 			{"a transfer in etcd's layout", transfer(theirs, "x"), nil},
 			{"a candidate of 3 MiB", func(ctx context.Context) error { _, err := e.Campaign(ctx, large); return err }, nil},
 			{"a proclamation of 3 MiB", func(ctx context.Context) error { return l.Proclaim(ctx, large) }, nil},
@@ -309,7 +310,7 @@ func TestBadElections(t *testing.T) {
 		}
 		f.refuse([]refusal{
 			{"Proclaim after Resign", func(ctx context.Context) error { return l.Proclaim(ctx, "v") }, ErrUnlocked},
-			{"Transfer after Resign", transfer(l, e.path+queueDir+newAttemptID()), ErrUnlocked},
+			{"Transfer after Resign", transfer(l, e.path+keys.QueueDir+keys.NewAttempt()), ErrUnlocked},
 			{"Leader after Resign", fails(e.Leader), ErrNoLeader},
 		})
 	})
@@ -327,10 +328,10 @@ func TestBadQueues(t *testing.T) {
 			{"a long reason", fails(NewQueue(f.session, "one", &QueueOptions{Reason: strings.Repeat("r", MaxReasonBytes+1)}).Claim), nil},
 		})
 		for _, garbage := range []string{"", "x", "-1", "18446744073709551615", "18446744073709551616"} {
-			f.store(q.path+lastKey, garbage)
+			f.store(q.path+keys.Last, garbage)
 			f.refuse([]refusal{{"a last number of " + garbage, put("v"), ErrNotQueue}})
 		}
-		f.store(q.path+lastKey, "7")
+		f.store(q.path+keys.Last, "7")
 		f.put(q, "v")
 		d := f.claim(q)
 		f.ack(d)
@@ -338,7 +339,7 @@ func TestBadQueues(t *testing.T) {
 		if err := d.Unlock(f.Context()); err != nil {
 			f.Errorf("Unlock after Ack: %v", err)
 		}
-		f.store(q.path+itemsDir+"garbage", "v")
+		f.store(q.path+keys.ItemsDir+"garbage", "v")
 		if d := f.claim(q); d.Item != "garbage" {
 			f.Errorf("Claim returned item %q, want garbage", d.Item)
 		} else {
@@ -396,7 +397,7 @@ func TestBadOutcomeBreaksTheRound(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- fails(b.Enter)(f.Context()) }()
 		f.awaitKeys(b.rounds(), 1)
-		dir, _, _ := strings.Cut(f.below(b.rounds())[0], memberDir)
+		dir, _, _ := strings.Cut(f.below(b.rounds())[0], keys.PartiesDir)
 		f.store(dir+"outcome", "garbage")
 		if err := <-done; !errors.Is(err, ErrBarrierBroken) {
 			f.Errorf("Enter: %v, want ErrBarrierBroken", err)

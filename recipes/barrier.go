@@ -11,6 +11,8 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // DefaultBarrierPrefix is where the keys of barriers live by default.
@@ -44,14 +46,6 @@ type Barrier struct {
 	options []clientv3.OpOption // of the put that closes it
 }
 
-// closedKey is the end of a barrier's key, behind the path.
-const closedKey = "/closed"
-
-type barrierHold struct {
-	Attempt string          `json:"attempt"` // unique for each call of Hold
-	Holder  json.RawMessage `json:"holder"`
-}
-
 // NewBarrier returns the barrier with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewBarrier(s *Session, name string, o *BarrierOptions) *Barrier {
 	options := withDefaults(o)
@@ -62,13 +56,13 @@ func NewBarrier(s *Session, name string, o *BarrierOptions) *Barrier {
 	return b
 }
 
-func (b *Barrier) flagKey() flagKey { return flagKey{b.session, b.path + closedKey} }
+func (b *Barrier) flagKey() flagKey { return flagKey{b.session, b.path + keys.Closed} }
 
 // Hold closes the barrier, in two commits. It returns ErrLocked if the barrier is already closed, also by this session.
 // After any other error the barrier may be closed, or may close later. A Release that succeeds rules out both.
 func (b *Barrier) Hold(ctx context.Context) error {
 	return b.do(ctx, "hold", func(ctx context.Context) error {
-		value := toJSON(barrierHold{newAttemptID(), json.RawMessage(b.session.holder(b.reason).String())})
+		value := keys.JSON(keys.ClosedValue{Attempt: keys.NewAttempt(), Holder: json.RawMessage(b.session.holder(b.reason).String())})
 		found, err := b.flagKey().set(coordv1.WithReserve(ctx), value, b.options...) // a full store must not keep a barrier open
 		if err == nil && string(found.Value) != value {
 			return ErrLocked
@@ -92,7 +86,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 			if err != nil {
 				return 0, false, err
 			}
-			return resp.Header.Revision, len(keyOf(resp, 0).GetValue()) == 0, nil
+			return resp.Header.Revision, len(txn.Key(resp, 0).GetValue()) == 0, nil
 		}
 		return b.session.follow(ctx, key, poll, func(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
 			return slices.ContainsFunc(changes, func(ev *clientv3.Event) bool { return len(ev.Kv.Value) == 0 }), nil
@@ -102,7 +96,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 
 // barrierPlace returns who closed the barrier with this key; closed is false if the barrier is open.
 func barrierPlace(kv *mvccpb.KeyValue) (p Place, closed bool) {
-	var hold barrierHold
+	var hold keys.ClosedValue
 	if json.Unmarshal(kv.Value, &hold) != nil || hold.Attempt == "" {
 		return Place{}, false
 	}

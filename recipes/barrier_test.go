@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 func (f *fixture) barrier(s *Session, name string) *Barrier {
@@ -54,7 +56,7 @@ func TestBarrierShowsItsHolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var value barrierHold
+	var value keys.ClosedValue
 	var holder Holder
 	if err := errors.Join(json.Unmarshal(found.Value, &value), json.Unmarshal(value.Holder, &holder)); err != nil {
 		t.Fatal(err)

@@ -10,6 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // No key names the holder of a lock. A contender holds it if its wait queue has no older key, whoever wrote that key.
@@ -17,28 +19,15 @@ import (
 // the keys that are already read. confirmHolders reads the range only for the holders that remain.
 
 // keyFilter is the part of a wait queue that says which keys are in it.
-type keyFilter interface{ waitsFor(*mvccpb.KeyValue) bool }
-
-// waitsFor reports whether a key is in the queue.
-func (l prefixQueue) waitsFor(kv *mvccpb.KeyValue) bool {
-	return strings.HasPrefix(string(kv.Key), string(l))
-}
+type keyFilter interface{ Contains(*mvccpb.KeyValue) bool }
 
 // ownQueue returns the keys that a lock's place waits for in the queue of recipes, or "" if it has no key there.
-func (p Place) ownQueue() prefixQueue {
-	path, dir, _, ok := splitKey(p.Key)
-	if !ok || dir != writersDir && dir != readersDir {
+func (p Place) ownQueue() keys.PrefixQueue {
+	path, dir, _, ok := keys.Split(p.Key)
+	if !ok || dir != keys.WritersDir && dir != keys.ReadersDir {
 		return ""
 	}
-	return lockQueue(path, dir)
-}
-
-// lockQueue returns the keys that a key in a directory of a lock waits for: a writer waits for all, a reader for writers.
-func lockQueue(path, dir string) prefixQueue {
-	if dir == readersDir {
-		return prefixQueue(path + writersDir)
-	}
-	return prefixQueue(path + queueDir)
+	return keys.LockQueue(path, dir)
 }
 
 // etcdQueue returns the keys that a place waits for in etcd's queue, or nil if it has no key there.
@@ -47,16 +36,16 @@ func (p Place) etcdQueue() keyFilter {
 		if !p.Holder.BothLayouts {
 			return nil
 		}
-		path, _, _, _ := splitKey(p.Key)
-		return etcdQueue{prefix: etcdPath(lockName(path)), own: string(own), skipsData: true}
+		path, _, _, _ := keys.Split(p.Key)
+		return keys.EtcdQueue{Path: keys.EtcdPath(keys.Name(path)), Own: own, SkipsData: true}
 	}
-	switch name, _, attempt, _ := splitEtcdKey(p.Key); {
+	switch name, _, attempt, _ := keys.SplitEtcd(p.Key); {
 	case !isEtcdLock(p):
 		return nil
 	case attempt != "" && p.Value == "": // a Mutex
-		return etcdQueue{prefix: etcdPath(name)}
+		return keys.EtcdQueue{Path: keys.EtcdPath(name)}
 	default: // etcd's library, or an Election
-		return prefixQueue(etcdPath(name))
+		return keys.PrefixQueue(keys.EtcdPath(name))
 	}
 }
 
@@ -75,7 +64,7 @@ func (o oldestKeys) ahead(p Place, queue keyFilter) *mvccpb.KeyValue {
 	oldest, known := o.byQueue[queue]
 	if !known {
 		for _, kv := range o.kvs {
-			if (oldest == nil || kv.CreateRevision < oldest.CreateRevision) && queue.waitsFor(kv) {
+			if (oldest == nil || kv.CreateRevision < oldest.CreateRevision) && queue.Contains(kv) {
 				oldest = kv
 			}
 		}
@@ -93,7 +82,7 @@ func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
 	own, etcds := newOldestKeys(kvs), newOldestKeys(inEtcd)
 	attempts := map[string]bool{}
 	for _, p := range places {
-		if _, _, attempt, _ := splitKey(p.Key); p.ownQueue() != "" {
+		if _, _, attempt, _ := keys.Split(p.Key); p.ownQueue() != "" {
 			attempts[attempt] = true
 		}
 	}
@@ -111,7 +100,7 @@ func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
 		}
 		if ahead == nil {
 			places[i].State = Holding
-		} else if _, _, attempt, _, _ := parseKey(string(ahead.Key)); !attempts[attempt] {
+		} else if _, _, attempt, _, _ := keys.Parse(string(ahead.Key)); !attempts[attempt] {
 			places[i].BlockedBy = string(ahead.Key)
 		}
 	}
@@ -119,7 +108,7 @@ func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
 
 // confirmHolders corrects the holders that markHolders has found for a name, by the other keys in etcd's queue as of a
 // revision. Then it sorts the places again.
-func confirmHolders(ctx context.Context, read reader, name string, places []Place, at int64) error {
+func confirmHolders(ctx context.Context, read txn.Reader, name string, places []Place, at int64) error {
 	var holders []*Place
 	var newest, newestInBoth int64
 	for i, p := range places {
@@ -133,7 +122,7 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 	if len(holders) == 0 {
 		return nil
 	}
-	kvs, complete, err := readEtcdQueue(ctx, read, etcdPath(name), at, newest, func(kvs []*mvccpb.KeyValue) bool {
+	kvs, complete, err := readEtcdQueue(ctx, read, keys.EtcdPath(name), at, newest, func(kvs []*mvccpb.KeyValue) bool {
 		found := newOldestKeys(kvs)
 		return !slices.ContainsFunc(holders, func(p *Place) bool { return found.ahead(*p, p.etcdQueue()) == nil })
 	})
@@ -141,7 +130,7 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 		return err
 	}
 	older := slices.DeleteFunc(slices.Clone(kvs), func(kv *mvccpb.KeyValue) bool { return kv.CreateRevision >= newestInBoth })
-	contenders, err := readContenders(ctx, read, etcdPath(name), older, at)
+	contenders, err := readContenders(ctx, read, keys.EtcdPath(name), older, at)
 	if err != nil {
 		return err
 	}
@@ -164,11 +153,11 @@ func confirmHolders(ctx context.Context, read reader, name string, places []Plac
 }
 
 // stateInEtcdQueue returns the state of a place that is first in the queue of recipes, by the keys in etcd's queue.
-func stateInEtcdQueue(ctx context.Context, read reader, p Place, at int64) (State, error) {
-	path, _, _, _ := splitKey(p.Key)
+func stateInEtcdQueue(ctx context.Context, read txn.Reader, p Place, at int64) (State, error) {
+	path, _, _, _ := keys.Split(p.Key)
 	p.State, p.order = Holding, p.Revision
 	places := []Place{p}
-	err := confirmHolders(ctx, read, lockName(path), places, at)
+	err := confirmHolders(ctx, read, keys.Name(path), places, at)
 	return places[0].State, err
 }
 
@@ -176,8 +165,8 @@ func stateInEtcdQueue(ctx context.Context, read reader, p Place, at int64) (Stat
 // Election have the same key there, but only the candidate waits for the keys of longer names.
 func (p *Place) block(name, key string) {
 	p.State, p.BlockedBy = Waiting, key
-	_, _, attempt, _ := splitEtcdKey(p.Key)
-	if isEtcdLock(*p) && attempt != "" && !(etcdQueue{prefix: etcdPath(name)}).covers(key) {
+	_, _, attempt, _ := keys.SplitEtcd(p.Key)
+	if isEtcdLock(*p) && attempt != "" && !(keys.EtcdQueue{Path: keys.EtcdPath(name)}).Covers(key) {
 		p.State = Unknown
 	}
 }
@@ -189,7 +178,7 @@ const lastEtcdPage = 8192
 // create revision newest; 0 means all. Of the keys below a longer name it returns some, but at least one. It stops
 // early if the keys so far are enough, or too many: then complete is false.
 func readEtcdQueue(
-	ctx context.Context, read reader, path string, at, newest int64, enough func([]*mvccpb.KeyValue) bool,
+	ctx context.Context, read txn.Reader, path string, at, newest int64, enough func([]*mvccpb.KeyValue) bool,
 ) (kvs []*mvccpb.KeyValue, complete bool, err error) {
 	from := path
 	for limit := int64(etcdPage); limit <= lastEtcdPage && !enough(kvs); limit *= 2 {
@@ -206,7 +195,7 @@ func readEtcdQueue(
 		last := string(kvs[len(kvs)-1].Key)
 		from = last + "\x00"
 		if longer, _, isBelow := strings.Cut(last[len(path):], "/"); isBelow {
-			from = clientv3.GetPrefixRangeEnd(etcdPath(path + longer))
+			from = clientv3.GetPrefixRangeEnd(keys.EtcdPath(path + longer))
 		}
 	}
 	return kvs, false, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // putKeys puts plain keys.
@@ -108,7 +109,7 @@ func TestListsShowWhoWaitsForAnotherKey(t *testing.T) {
 			{"%s-state", clientv3.NoLease, ""},
 			{DefaultLockPrefix + "/%s/q/note", clientv3.NoLease, "recipes both"},
 			{DefaultLockPrefix + "/%s/q/w/note", clientv3.NoLease, "recipes both reader"},
-			{DefaultLockPrefix + "/%s/q/w/" + strings.Repeat("0", 32) + askSuffix, clientv3.NoLease, "recipes both reader"},
+			{DefaultLockPrefix + "/%s/q/w/" + strings.Repeat("0", 32) + keys.AskSuffix, clientv3.NoLease, "recipes both reader"},
 		} {
 			for way, queue := range f.queuers() {
 				name := fmt.Sprint(way, n)
@@ -242,7 +243,7 @@ func TestListsReadFewKeysBelowAName(t *testing.T) {
 	f.putKeys(numbered("wide/%d/data", 2*lastEtcdPage))
 	for _, name := range []string{"flat", "nested", "wide", "newer"} {
 		f.lockLater(f.Context(), f.inBoth(f.session, name, false))
-		f.awaitKeys(DefaultLockPrefix+"/"+name+queueDir, 1)
+		f.awaitKeys(DefaultLockPrefix+"/"+name+keys.QueueDir, 1)
 	}
 	f.putKeys(numbered("newer/%d", 1000))
 	for name, c := range map[string]struct {

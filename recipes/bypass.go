@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -172,7 +173,7 @@ func (s *Session) liveWaiters(queue []*mvccpb.KeyValue) (waiters []*mvccpb.KeyVa
 		}
 	}
 	for _, kv := range queue {
-		isWaiter := !strings.HasSuffix(string(kv.Key), aboutSuffix) && !strings.HasSuffix(string(kv.Key), askSuffix)
+		isWaiter := !strings.HasSuffix(string(kv.Key), keys.AboutSuffix) && !strings.HasSuffix(string(kv.Key), keys.AskSuffix)
 		if _, stalled := s.stalled.Load(kv.Lease); isWaiter && !stalled {
 			waiters = append(waiters, kv)
 		}

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // asReleased makes a session wait as those of earlier releases do: it never bypasses stalled waiters.
@@ -21,7 +23,7 @@ func TestBypassBesideAnEarlierRelease(t *testing.T) {
 		all := f.mustHold(s.Acquire(ctx, 2))
 		request := dead.holder("")
 		request.Weight = 1
-		if _, err := f.client.Put(ctx, s.path+queueDir+newAttemptID(), request.String(), clientv3.WithLease(dead.Lease())); err != nil {
+		if _, err := f.client.Put(ctx, s.path+keys.QueueDir+keys.NewAttempt(), request.String(), clientv3.WithLease(dead.Lease())); err != nil {
 			f.Fatal(err)
 		}
 		old.asReleased(s.path)

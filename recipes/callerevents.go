@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // A call of a Locker may wait in its process, try two layouts, outlast several sessions and end with a try. So the events
@@ -18,7 +20,7 @@ func (c *caller) notify(state State, after time.Duration, err error) {
 
 	t, kinds := c.target, Kinds()
 	kind := kinds[slices.IndexFunc(kinds, func(k Kind) bool { return k.Name == t.kind })]
-	path, _ := pathOf(kind.Prefix, t.name) // an invalid name is the error of the call
+	path, _ := keys.Path(kind.Prefix, t.name) // an invalid name is the error of the call
 	(*c.Notify)(Event{State: state, Kind: t.kind, Name: t.name, What: t.kind + " " + path, After: after, Err: err})
 }
 

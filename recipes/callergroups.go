@@ -26,7 +26,7 @@ type pooledGroup struct {
 	resume func() bool
 }
 
-// join begins a call, which must end with leave.
+// contexts.Merge begins a call, which must end with leave.
 func (p *groupPool) join(key groupKey) *pooledGroup {
 	p.mu.Lock()
 	defer p.mu.Unlock()

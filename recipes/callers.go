@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -128,7 +129,7 @@ func (g *callerGroup) acquireInSession(ctx context.Context, t target, acquire se
 
 // explainDenial adds to a denied permission how to get it. It returns other errors as they are.
 func explainDenial(err error, name string) error {
-	if !isDenied(err) {
+	if !txn.IsDenied(err) {
 		return err
 	}
 	return fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, name+"/")

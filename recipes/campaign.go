@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"errors"
-	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -11,6 +10,9 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // A leader excludes the leaders of etcd's library with its leader key, <name>/leader-<attempt>. Their candidates wait for
@@ -22,23 +24,9 @@ import (
 //
 // As with the mirror of a lock, a leadership outlives the deletion of its leader key, which is not written again.
 
-// leaderKeyPrefix begins the last part of a leader key.
-const leaderKeyPrefix = "leader-"
-
-// leaderKey returns the leader key of an attempt in the election with this path.
-func leaderKey(path, attempt string) string {
-	return etcdPath(lockName(path)) + leaderKeyPrefix + attempt
-}
-
-// isLeaderKey reports whether a key has the form of a leader key of the name.
-func isLeaderKey(name, key string) bool {
-	attempt, ok := strings.CutPrefix(key, etcdPath(name)+leaderKeyPrefix)
-	return ok && isAttemptID(attempt)
-}
-
 // ownLeaderKey makes the leader key a part of a holder's entry. Call it only before other goroutines use e.
 func (e *entry) ownLeaderKey() {
-	e.mirror, e.outlivesMirror = leaderKey(e.path, e.attempt()), true
+	e.mirror, e.outlivesMirror = keys.Leader(e.path, e.attempt()), true
 	e.alsoRemove(e.mirror)
 }
 
@@ -49,7 +37,7 @@ const maxValueInGrant = 16 << 10
 type campaign struct {
 	*grantRequest
 	leaders  string // see Election
-	who      Holder
+	who      keys.Holder
 	takesKey bool // it takes a leader key, unless the store denies that
 }
 
@@ -77,7 +65,7 @@ func (e *Election) campaignInOwnLayout(ctx context.Context, value string, onlyIf
 // win returns when the candidate leads.
 func (c *campaign) win(ctx context.Context, onlyIfFree bool) error {
 	err := c.winGrant(ctx, onlyIfFree)
-	if isDenied(err) && c.takesKey { // the same attempt goes on without the key, and keeps its position
+	if txn.IsDenied(err) && c.takesKey { // the same attempt goes on without the key, and keeps its position
 		c.takesKey = false
 		c.holding.relatedKeys = nil
 		err = c.winGrant(ctx, onlyIfFree)
@@ -96,7 +84,7 @@ func (c *campaign) win(ctx context.Context, onlyIfFree bool) error {
 	}
 
 	err = c.finishPending(ctx, onlyIfFree)
-	if isDenied(err) { // the removal of the holder's key must not be denied too
+	if txn.IsDenied(err) { // the removal of the holder's key must not be denied too
 		c.holding.relatedKeys = nil
 	}
 	return err
@@ -108,7 +96,7 @@ func (c *campaign) winGrant(ctx context.Context, onlyIfFree bool) error {
 	w.relatedKeys = []string{c.holding.key}
 	if c.takesKey {
 		// This deletes nothing, but the store checks the permission now, and not after a long wait.
-		key := leaderKey(c.path, w.attempt())
+		key := keys.Leader(c.path, w.attempt())
 		w.puts = append(w.puts, clientv3.OpDelete(key))
 		w.alsoRemove(key) // a transfer may put it while the candidate gives up
 	}
@@ -116,29 +104,29 @@ func (c *campaign) winGrant(ctx context.Context, onlyIfFree bool) error {
 }
 
 func (c *campaign) putAbout(key string, isPending bool) clientv3.Op {
-	return c.session.put(key+aboutSuffix, toJSON(entryValue{Holder: c.who, Mirrored: c.takesKey, Pending: isPending}))
+	return c.session.put(key+keys.AboutSuffix, keys.JSON(keys.EntryValue{Holder: c.who, Mirrored: c.takesKey, Pending: isPending}))
 }
 
 func (c *campaign) reads() []clientv3.Op {
 	anyKey := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithLimit(1), clientv3.WithKeysOnly()}
 	reads := []clientv3.Op{clientv3.OpGet(c.leaders, anyKey...)}
 	if c.takesKey {
-		reads = append(reads, clientv3.OpGet(etcdPath(c.name()), anyKey...))
+		reads = append(reads, clientv3.OpGet(keys.EtcdPath(c.name()), anyKey...))
 	}
 	return reads
 }
 
 // decide grants the request while nobody else has the grant. With nothing below <name>/, one commit wins both elections.
 func (c *campaign) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, error) {
-	if firstOf(read) != nil {
+	if txn.First(read) != nil {
 		return nil, ErrLocked
 	}
 
-	g := &grant{when: []clientv3.Cmp{absent(c.leaders).WithPrefix()}}
+	g := &grant{when: []clientv3.Cmp{txn.Absent(c.leaders).WithPrefix()}}
 	isPending := c.takesKey
-	if c.takesKey && firstOf(read[1:]) == nil && len(c.value) <= maxValueInGrant {
-		g.when = append(g.when, absent(etcdPath(c.name())).WithPrefix())
-		g.extraKey = leaderKey(c.path, c.holding.attempt())
+	if c.takesKey && txn.First(read[1:]) == nil && len(c.value) <= maxValueInGrant {
+		g.when = append(g.when, txn.Absent(keys.EtcdPath(c.name())).WithPrefix())
+		g.extraKey = keys.Leader(c.path, c.holding.attempt())
 		isPending = false
 	}
 	g.puts = []clientv3.Op{c.putAbout(c.holding.key, isPending)}
@@ -149,21 +137,18 @@ func (c *campaign) freed() (from, to string) { return c.leaders, clientv3.GetPre
 
 // readAbout returns the about key of a holder's entry, or nil. If that says that there is a leader key, it becomes a part of e.
 func (e *entry) readAbout(ctx context.Context) (*mvccpb.KeyValue, error) {
-	about, err := e.session.get(ctx, e.key+aboutSuffix)
-	if err == nil && parseEntryValue(string(about.GetValue())).Mirrored {
+	about, err := e.session.get(ctx, e.key+keys.AboutSuffix)
+	if err == nil && keys.ParseEntryValue(string(about.GetValue())).Mirrored {
 		e.ownLeaderKey()
 	}
 	return about, err
 }
 
-// isPending reports whether an about key belongs to a candidate that has yet to win against etcd's candidates.
-func isPending(about *mvccpb.KeyValue) bool { return parseEntryValue(string(about.GetValue())).Pending }
-
 // withoutPending returns the value that an about key has once its candidate leads.
 func withoutPending(about *mvccpb.KeyValue) string {
-	value := parseEntryValue(string(about.Value))
+	value := keys.ParseEntryValue(string(about.Value))
 	value.Pending = false
-	return toJSON(value)
+	return keys.JSON(value)
 }
 
 // finishPending returns when the candidate, which has the grant, is not pending. Other processes may do the same for it.
@@ -175,32 +160,32 @@ func (c *campaign) finishPending(ctx context.Context, onlyIfFree bool) error {
 		return err
 	case about == nil:
 		return h.lost()
-	case !isPending(about):
+	case !keys.IsPending(about):
 		return nil
 	}
 
 	h.watchOwn(h.revision, ownWatchDelay)
-	ctx, stop := join(coordv1.WithReserve(ctx), h.ctx) // what has begun can be finished in a full store
+	ctx, stop := contexts.Merge(coordv1.WithReserve(ctx), h.ctx) // what has begun can be finished in a full store
 	defer stop()
 	if err := c.sweepLeaderKeys(ctx); err != nil {
 		return err
 	}
 
 	for {
-		resp, err := h.read(ctx, clientv3.OpGet(h.key+aboutSuffix), clientv3.OpGet(h.mirror, clientv3.WithKeysOnly()))
+		resp, err := h.read(ctx, clientv3.OpGet(h.key+keys.AboutSuffix), clientv3.OpGet(h.mirror, clientv3.WithKeysOnly()))
 		if err != nil {
 			return err
 		}
 
-		about, key := keyOf(resp, 0), keyOf(resp, 1)
+		about, key := txn.Key(resp, 0), txn.Key(resp, 1)
 		if about == nil {
 			return h.lost()
 		}
-		if !isPending(about) {
+		if !keys.IsPending(about) {
 			return nil
 		}
 
-		stillPending := []clientv3.Cmp{h.guard(), unchanged(about), createdAt(h.mirror, key.GetCreateRevision())}
+		stillPending := []clientv3.Cmp{h.guard(), txn.Unchanged(about), txn.CreatedAt(h.mirror, key.GetCreateRevision())}
 		if key == nil {
 			_, err = c.session.applyHedged(ctx, stillPending, c.session.put(h.mirror, h.value))
 		} else if err = c.awaitEtcdCandidates(ctx, key, onlyIfFree); err == nil {
@@ -216,11 +201,11 @@ func (c *campaign) finishPending(ctx context.Context, onlyIfFree bool) error {
 
 // awaitEtcdCandidates returns when no candidate of etcd is older than the leader key.
 func (c *campaign) awaitEtcdCandidates(ctx context.Context, key *mvccpb.KeyValue, onlyIfFree bool) error {
-	inEtcd := &object{session: c.session, what: electionKind, path: etcdPath(c.name())}
-	w := &waiter{entry: inEtcd.newEntry(string(key.Key), ""), queue: etcdQueue{prefix: inEtcd.path, skipsData: true, skipsLocks: true}}
+	inEtcd := &object{session: c.session, what: electionKind, path: keys.EtcdPath(c.name())}
+	w := &waiter{entry: inEtcd.newEntry(string(key.Key), ""), queue: etcdQueue{EtcdQueue: keys.EtcdQueue{Path: inEtcd.path, SkipsData: true}, skipsLocks: true}}
 	w.revision = key.CreateRevision
 	defer w.cancel(ErrUnlocked)
-	ctx, stop := join(ctx, w.ctx)
+	ctx, stop := contexts.Merge(ctx, w.ctx)
 	defer stop()
 
 	ahead, err := w.ahead(ctx)
@@ -238,7 +223,7 @@ func (c *campaign) awaitEtcdCandidates(ctx context.Context, key *mvccpb.KeyValue
 // sweepLeaderKeys deletes the leader keys of attempts that have a tombstone. A break leaves such a key if its user may not
 // delete it. etcd's candidates would wait for it as long as its lease lives, and this candidate for them.
 func (c *campaign) sweepLeaderKeys(ctx context.Context) error {
-	h, prefix := c.holding, leaderKey(c.path, "")
+	h, prefix := c.holding, keys.Leader(c.path, "")
 	resp, err := h.read(ctx, clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(etcdPage)))
 	if err != nil {
 		return err
@@ -246,11 +231,11 @@ func (c *campaign) sweepLeaderKeys(ctx context.Context) error {
 
 	for _, kv := range resp.Responses[0].GetResponseRange().GetKvs() {
 		key := string(kv.Key)
-		if key == h.mirror || !isLeaderKey(c.name(), key) {
+		if key == h.mirror || !keys.IsLeader(c.name(), key) {
 			continue
 		}
 
-		hasEnded := clientv3.Compare(clientv3.CreateRevision(c.path+abandonedDir+key[len(prefix):]), ">", 0)
+		hasEnded := txn.Exists(keys.Tombstone(c.path, key[len(prefix):]))
 		if _, err := c.session.applyHedged(ctx, []clientv3.Cmp{h.guard(), hasEnded}, clientv3.OpDelete(key)); err != nil {
 			return err
 		}

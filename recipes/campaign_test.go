@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // move is a name whose programs move from etcd's library to this package, with its default options.
@@ -225,9 +226,9 @@ func TestPendingCandidateQueuesAgainWithoutItsKey(t *testing.T) {
 		later := m.weWait(nil)
 
 		// In one step, the key goes and another program of etcd queues.
-		next := etcdKey(m.name+"/", m.session.lease, leaseAttempt(m.session.lease), fence.Exclusive)
+		next := keys.EtcdKey(m.name+"/", m.session.lease, keys.LeaseAttempt(m.session.lease), fence.Exclusive)
 		_, err := m.client.Txn(ctx).Then(
-			clientv3.OpDelete(m.name+"/"+leaderKeyPrefix, clientv3.WithPrefix()), clientv3.OpDelete(first.Key()), m.session.put(next, "next"),
+			clientv3.OpDelete(m.name+"/"+"leader-", clientv3.WithPrefix()), clientv3.OpDelete(first.Key()), m.session.put(next, "next"),
 		).Commit()
 		testenv.Must(m, err)
 		m.awaitKeys(m.name+"/", 2)
@@ -264,7 +265,7 @@ func TestTransferWithoutEtcdsCandidatesHasNoGap(t *testing.T) {
 		s, err := BorrowSession(ctx, m.client, m.session.Lease(), m.session.epoch.number, &SessionOptions{Notify: func(Event) { giveUp() }})
 		testenv.Must(m, err)
 		defer s.Close()
-		if _, err := NewElection(s, m.name, &ElectionOptions{Attempt: newAttemptID()}).Campaign(waiting, "next"); !errors.Is(err, context.Canceled) {
+		if _, err := NewElection(s, m.name, &ElectionOptions{Attempt: keys.NewAttempt()}).Campaign(waiting, "next"); !errors.Is(err, context.Canceled) {
 			m.Fatalf("the candidate returns %v", err)
 		}
 
@@ -343,14 +344,14 @@ func TestPendingAttemptContinuesOrWithdraws(t *testing.T) {
 			}
 		}
 
-		withdrawn := newAttemptID()
+		withdrawn := keys.NewAttempt()
 		leavePending(ElectionOptions{Attempt: withdrawn})
 		if holds, err := NewAttempt(m.borrow(nil), kind, m.name, withdrawn).Withdraw(ctx); holds || err != nil {
 			m.Fatalf("Withdraw returns %t, %v", holds, err)
 		}
 		m.awaitKeys(m.name+"/", 1)
 
-		continued := newAttemptID()
+		continued := keys.NewAttempt()
 		leavePending(ElectionOptions{Attempt: continued})
 		leavePending(ElectionOptions{Attempt: continued, NoEtcdKey: true}) // the stored keys decide
 		testenv.Must(m, theirs.Resign(ctx))
@@ -392,7 +393,7 @@ func TestCandidateSweepsTheKeyOfABrokenLeader(t *testing.T) {
 		m.campaign(NewElection(dead, m.name, nil), "dead")
 		dead.Detach()
 		theirs, elected := m.theyWait()
-		data := leaderKey(m.ours.path, newAttemptID())
+		data := keys.Leader(m.ours.path, keys.NewAttempt())
 		m.store(data, "only looks like a leader key")
 
 		places, err := m.ours.Places(ctx)
@@ -432,7 +433,7 @@ func TestCandidateWithoutRightsBelowItsNameKeepsItsTurn(t *testing.T) {
 			}
 
 			first := f.campaign(e, "first")
-			later := f.campaignLater(ctx, NewElection(session, name, &ElectionOptions{Attempt: newAttemptID()}), "next")
+			later := f.campaignLater(ctx, NewElection(session, name, &ElectionOptions{Attempt: keys.NewAttempt()}), "next")
 			testenv.Must(f, first.Transfer(ctx, f.awaitStanding(e, 1)[0].Key))
 			next := f.awaitTerm(later)
 			testenv.Must(f, next.Proclaim(ctx, "still"))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -12,6 +11,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/slotset"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Standing is the status of a token: whether the store still honors it.
@@ -48,8 +50,8 @@ func NewClaim(client *clientv3.Client, token fence.Token, name string) (*Claim, 
 		return nil, fmt.Errorf("%w: resource %s, name %q", ErrWrongToken, c.token.Resource, name)
 	}
 	c.key = c.path + "/" + c.token.Key
-	path, dir, _, ok := splitKey(c.key)
-	if !ok || path != c.path || dir == queueDir {
+	path, dir, _, ok := keys.Split(c.key)
+	if !ok || path != c.path || dir == keys.QueueDir {
 		return nil, fmt.Errorf("%w: key %s", ErrWrongToken, c.token.Key)
 	}
 	c.queue = string(Place{Key: c.key}.ownQueue())
@@ -62,7 +64,7 @@ func pathOfToken(t fence.Fields, name string) (path string, ok bool) {
 		if name == "" && strings.HasPrefix(t.Resource, prefix+"/") && !strings.Contains(t.Resource[len(prefix)+1:], "/") {
 			return t.Resource, true
 		}
-		if path, err := pathOf(prefix, name); err == nil && resourceOf(path) == t.Resource {
+		if path, err := keys.Path(prefix, name); err == nil && resourceOf(path) == t.Resource {
 			return path, true
 		}
 	}
@@ -73,7 +75,7 @@ func pathOfToken(t fence.Fields, name string) (path string, ok bool) {
 // semaphore it is the token of the lowest slot. It returns false for places that hold nothing. Do not use it for a
 // queue's places: it leaves out the item, which their tokens have as the slot.
 func (p Place) Token(cluster, epoch uint64) (fence.Token, bool) {
-	path, dir, attempt, ok := splitKey(p.Key)
+	path, dir, attempt, ok := keys.Split(p.Key)
 	if p.State != Holding || !ok {
 		return fence.Token{}, false
 	}
@@ -83,8 +85,8 @@ func (p Place) Token(cluster, epoch uint64) (fence.Token, bool) {
 	if p.Shared {
 		fields.Mode = fence.Shared
 	}
-	if taken, err := parseSlots(p.Holder.Slots); err == nil {
-		fields.Slot = strconv.FormatInt(taken[0].first, 10)
+	if taken, err := slotset.Parse(p.Holder.Slots); err == nil {
+		fields.Slot = strconv.FormatInt(taken.Min(), 10)
 	}
 	token, err := fence.New(fields)
 	return token, err == nil
@@ -107,28 +109,28 @@ func (c *Claim) check(ctx context.Context) (s Standing, held Place, err error) {
 	if c.queue != "" {
 		ops = append(ops, clientv3.OpGet(c.queue, append(clientv3.WithFirstCreate(), clientv3.WithKeysOnly())...))
 	} else if c.isElection() {
-		ops = append(ops, clientv3.OpGet(c.key+aboutSuffix))
+		ops = append(ops, clientv3.OpGet(c.key+keys.AboutSuffix))
 	}
-	read := newHedgedReads(c.client).read
+	read := txn.NewReads(c.client).Read
 	resp, err := read(ctx, ops...)
 	if err != nil {
 		return Stale, held, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
 	}
-	key := keyOf(resp, 0)
+	key := txn.Key(resp, 0)
 	switch {
 	case resp.Header.ClusterId != c.token.Cluster:
 		return OtherCluster, held, nil
-	case !c.isEpoch(keyOf(resp, 1)):
+	case !c.isEpoch(txn.Key(resp, 1)):
 		return OtherEpoch, held, nil
-	case key == nil || !c.hasMode() || !c.hasRevision(key) || !c.hasSlot(key), c.queue != "" && !c.isTurn(keyOf(resp, 2)):
+	case key == nil || !c.hasMode() || !c.hasRevision(key) || !c.hasSlot(key), c.queue != "" && !c.isTurn(txn.Key(resp, 2)):
 		return Stale, held, nil
-	case key.CreateRevision < keyOf(resp, 1).GetModRevision(): // keys survive a restore, but were granted in the epoch before it
+	case key.CreateRevision < txn.Key(resp, 1).GetModRevision(): // keys survive a restore, but were granted in the epoch before it
 		return Stale, held, nil
 	}
 	held = Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
 	if c.isElection() {
-		about := keyOf(resp, 2)
-		if isPending(about) {
+		about := txn.Key(resp, 2)
+		if keys.IsPending(about) {
 			return Stale, Place{}, nil
 		}
 		held.readHolder(about.GetValue())
@@ -160,7 +162,7 @@ func (c *Claim) isEpoch(kv *mvccpb.KeyValue) bool {
 // does not read.
 func (c *Claim) isTurn(oldest *mvccpb.KeyValue) bool {
 	own := strings.Contains(string(oldest.GetKey()), c.key[strings.LastIndexByte(c.key, '/'):])
-	if c.queue == c.path+queueDir {
+	if c.queue == c.path+keys.QueueDir {
 		return own
 	}
 	return oldest == nil || !own && oldest.CreateRevision > c.token.Revision
@@ -168,7 +170,7 @@ func (c *Claim) isTurn(oldest *mvccpb.KeyValue) bool {
 
 func (c *Claim) isElection() bool { return strings.HasPrefix(c.path, DefaultElectionPrefix+"/") }
 
-func (c *Claim) isReader() bool { return strings.HasPrefix(c.key, c.path+readersDir) }
+func (c *Claim) isReader() bool { return strings.HasPrefix(c.key, c.path+keys.ReadersDir) }
 
 // hasMode reports whether the token has the mode of its key.
 func (c *Claim) hasMode() bool { return c.isReader() == (c.token.Mode == fence.Shared) }
@@ -194,12 +196,12 @@ func (c *Claim) hasSlot(kv *mvccpb.KeyValue) bool {
 	if !strings.HasPrefix(c.path, DefaultSemaphorePrefix+"/") {
 		return c.token.Slot == ""
 	}
-	held, err := slotsOf(string(kv.Value))
+	held, err := slotset.OfHolder(string(kv.Value))
 	slot, numberErr := strconv.ParseInt(c.token.Slot, 10, 64)
 	if err != nil || numberErr != nil || strconv.FormatInt(slot, 10) != c.token.Slot {
 		return false
 	}
-	return slices.ContainsFunc(held, func(r slotRange) bool { return r.first <= slot && slot <= r.last })
+	return held.Contains(slot)
 }
 
 // Release releases the token's hold on behalf of its holder, and reports whether it lasted until now. The attempt
@@ -239,12 +241,12 @@ func (c *Claim) Asker(ctx context.Context) (*Holder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("recipes: who asks %s to release: %w", c.key, err)
 	}
-	holder := keyOf(resp, 2)
+	holder := txn.Key(resp, 2)
 	request := lastAsk(resp, holder.GetCreateRevision())
 	if holder == nil || request == nil {
 		return nil, nil
 	}
-	return askerOf(request), nil
+	return (*Holder)(keys.ParseHolder(request.Value)), nil
 }
 
 // Proclaim replaces the value of the token's leader. The error is a *LostError if its leadership has ended.
@@ -264,7 +266,7 @@ func (c *Claim) Transfer(ctx context.Context, attempt string) error {
 	if err != nil {
 		return err
 	}
-	candidate := c.path + queueDir + attempt
+	candidate := c.path + keys.QueueDir + attempt
 	resp, err := c.client.Get(ctx, candidate, clientv3.WithCountOnly())
 	switch {
 	case err != nil:
@@ -297,9 +299,9 @@ func (c *Claim) leadership(ctx context.Context) (*Leadership, error) {
 // GivenUp reports whether a hold that has ended was given up on the holder's behalf, by Claim.Release or a transfer.
 func (h *Hold) GivenUp(ctx context.Context) (bool, error) {
 	e := h.entry
-	resp, err := e.session.client.Get(ctx, e.path+abandonedDir+e.attempt())
+	resp, err := e.session.client.Get(ctx, keys.Tombstone(e.path, e.attempt()))
 	if err != nil {
 		return false, fmt.Errorf("recipes: how the hold of %s ended: %w", e.path, err)
 	}
-	return len(resp.Kvs) > 0 && string(resp.Kvs[0].Value) != evicted, nil
+	return len(resp.Kvs) > 0 && string(resp.Kvs[0].Value) != keys.Evicted, nil
 }

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // claimOf makes a claim from a token alone.
@@ -106,7 +107,7 @@ func TestClaimReleases(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, kv := range left.Kvs {
-					if strings.Contains(string(kv.Key), h.entry.attempt()) && !strings.HasPrefix(string(kv.Key), c.path+abandonedDir) {
+					if strings.Contains(string(kv.Key), h.entry.attempt()) && !strings.HasPrefix(string(kv.Key), c.path+keys.TombstonesDir) {
 						t.Errorf("Release left the key %s", kv.Key)
 					}
 				}
@@ -196,14 +197,14 @@ func TestClaimLeads(t *testing.T) {
 		if now, err := NewElection(f.session, name, nil).Leader(ctx); err != nil || string(now.KV.Value) != "uno" || now.KV.Lease != int64(f.session.Lease()) {
 			f.Fatalf("Leader after Proclaim = %v, %v, want uno", now.KV, err)
 		}
-		if err := c.Transfer(ctx, newAttemptID()); !errors.Is(err, ErrNoCandidate) {
+		if err := c.Transfer(ctx, keys.NewAttempt()); !errors.Is(err, ErrNoCandidate) {
 			f.Fatalf("Transfer to an unknown candidate: %v, want ErrNoCandidate", err)
 		}
 		f.checkStanding(c, Current)
-		attempt := newAttemptID()
+		attempt := keys.NewAttempt()
 		elected := f.campaignLater(ctx, NewElection(openSession(f.T, f.client, 60), name, &ElectionOptions{Attempt: attempt}), "two")
-		for range f.client.Watch(ctx, c.path+queueDir+attempt, clientv3.WithCreatedNotify()) {
-			if got, err := f.client.Get(ctx, c.path+queueDir+attempt, clientv3.WithCountOnly()); err != nil || got.Count > 0 {
+		for range f.client.Watch(ctx, c.path+keys.QueueDir+attempt, clientv3.WithCreatedNotify()) {
+			if got, err := f.client.Get(ctx, c.path+keys.QueueDir+attempt, clientv3.WithCountOnly()); err != nil || got.Count > 0 {
 				break
 			}
 		}
@@ -227,7 +228,7 @@ func TestClaimLeads(t *testing.T) {
 // NewClaim refuses tokens that are not of the named lock.
 func TestWrongTokens(t *testing.T) {
 	f := newFixture(t)
-	attempt := newAttemptID()
+	attempt := keys.NewAttempt()
 	for what, c := range map[string]struct{ resource, key, name string }{
 		"another prefix":      {"/elsewhere/l", "q/w/" + attempt, ""},
 		"below a name":        {DefaultLockPrefix + "/l/m", "q/w/" + attempt, ""},

@@ -12,6 +12,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // callCounts counts a client's requests. Each request that may write counts as a commit, because the store replicates it even
@@ -154,7 +156,7 @@ func chargeLocks(f *expectedCost) {
 	f.unlock(h)
 	f.charge("`TryLock`, free", 1, 1, into(ctx, &h, m.TryLock))
 	f.unlock(h)
-	f.charge("`Lock`, free, with an `Attempt`", 1, 1, into(ctx, &h, NewMutex(f.session, f.ownName(), &MutexOptions{Attempt: newAttemptID()}).Lock))
+	f.charge("`Lock`, free, with an `Attempt`", 1, 1, into(ctx, &h, NewMutex(f.session, f.ownName(), &MutexOptions{Attempt: keys.NewAttempt()}).Lock))
 	f.unlock(h)
 	f.charge("`Lock`, free", 1, 0, into(ctx, &h, m.Lock))
 	f.charge("`TryLock`, held", 0, 1, locked(ctx, m.TryLock))
@@ -176,7 +178,7 @@ func chargeLocks(f *expectedCost) {
 	held := f.lock(NewMutex(openSession(f.T, away.client, 60), m.name(), nil))
 	f.charge("`Lock`, one ahead", 1, -1, func() error {
 		later := f.lockLater(ctx, m)
-		away.awaitKeys(m.path+queueDir, 2)
+		away.awaitKeys(m.path+keys.QueueDir, 2)
 		f.unlock(held)
 		h = f.await(later)
 		return nil
@@ -194,7 +196,7 @@ func chargeSemaphores(f *expectedCost) {
 	held := f.mustHold(f.semaphore(openSession(f.T, away.client, 60), 2).Acquire(ctx, 2))
 	f.charge("`Acquire`, to wait", 2, -1, func() error {
 		later := f.later(acquire(s, 1))
-		away.awaitKeys(s.path+queueDir, 1)
+		away.awaitKeys(s.path+keys.QueueDir, 1)
 		f.unlock(held)
 		h = f.await(later)
 		return nil
@@ -214,7 +216,7 @@ func chargeElections(f *expectedCost) {
 	held := f.campaign(other, "v")
 	f.charge("`Campaign`, to wait", 2, -1, func() error {
 		later := f.campaignLater(ctx, e, "v")
-		away.awaitKeys(e.path+queueDir, 2)
+		away.awaitKeys(e.path+keys.QueueDir, 2)
 		f.resign(held)
 		l = f.awaitTerm(later)
 		return nil

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // These tests check that the recipes do not have the defects of etcd's packages concurrency and experimental/recipes.
@@ -201,7 +203,7 @@ func TestD6CancelledLockLeavesNoOrphan(t *testing.T) {
 	if keys := f.awaitQueue(m, 0); len(keys) != 0 { // a slow removal goes on after Lock has returned
 		t.Fatalf("the cancelled Lock left keys: %v", keys)
 	}
-	f.empty(m.path, abandonedDir) // the key existed, so its request cannot arrive later
+	f.empty(m.path, keys.TombstonesDir) // the key existed, so its request cannot arrive later
 }
 
 func TestD6DelayedEnqueueCannotFollowItsCleanUp(t *testing.T) {
@@ -284,7 +286,7 @@ func TestD7NoNameIsAnothersPrefix(t *testing.T) {
 	}
 	for i, a := range names {
 		for _, b := range names[i+1:] {
-			pa, pb := "/"+escape(a)+"/", "/"+escape(b)+"/"
+			pa, pb := "/"+keys.Escape(a)+"/", "/"+keys.Escape(b)+"/"
 			if strings.HasPrefix(pa, pb) || strings.HasPrefix(pb, pa) {
 				t.Errorf("the keys of %q and %q overlap: %s %s", a, b, pa, pb)
 			}

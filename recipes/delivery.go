@@ -13,6 +13,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Delivery is an item that a consumer has claimed. It is safe for concurrent use.
@@ -33,11 +36,11 @@ type Delivery struct {
 
 // fetch reads the item, which does not change while it is claimed.
 func (d *Delivery) fetch(ctx context.Context) error {
-	resp, err := d.entry.read(ctx, clientv3.OpGet(d.queue.path+itemsDir+d.Item))
+	resp, err := d.entry.read(ctx, clientv3.OpGet(d.queue.path+keys.ItemsDir+d.Item))
 	if err != nil {
 		return err
 	}
-	item := keyOf(resp, 0)
+	item := txn.Key(resp, 0)
 	if item == nil {
 		return fmt.Errorf("item %s: %w", d.Item, ErrKeyDeleted)
 	}
@@ -57,19 +60,19 @@ func (d *Delivery) Ack(ctx context.Context) error {
 	if err := d.end(); err != nil {
 		return err
 	}
-	e, item := d.entry, d.queue.path+itemsDir+d.Item
-	ctx, stop := join(ctx, e.session.ctx)
+	e, item := d.entry, d.queue.path+keys.ItemsDir+d.Item
+	ctx, stop := contexts.Merge(ctx, e.session.ctx)
 	defer stop()
-	ack := transaction{
-		when: []clientv3.Cmp{e.guard()}, then: append(e.deletes(), clientv3.OpDelete(item)),
-		otherwise: []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())},
+	ack := txn.Txn{
+		If: []clientv3.Cmp{e.guard()}, Then: append(e.deletes(), clientv3.OpDelete(item)),
+		Else: []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())},
 	}
 	err := e.session.retry(ctx, func(ctx context.Context) error {
 		resp, earlier, err := e.commitRemoval(ctx, ack)
 		switch {
 		case err != nil || resp.Succeeded:
 			return err
-		case earlier && keyOf(resp, 0) == nil: // removed by an earlier try whose answer was lost, or by another consumer
+		case earlier && txn.Key(resp, 0) == nil: // removed by an earlier try whose answer was lost, or by another consumer
 			return nil
 		}
 		return e.lost()
@@ -132,7 +135,7 @@ func (d *Delivery) leaveInPlace(ctx context.Context, delay clientv3.LeaseID) (he
 	if delay == clientv3.NoLease {
 		return e.remove(ctx)
 	}
-	withheld := transaction{when: []clientv3.Cmp{e.guard()}, then: append(e.deletes(), d.queue.withhold(d.Item, e.value, delay))}
+	withheld := txn.Txn{If: []clientv3.Cmp{e.guard()}, Then: append(e.deletes(), d.queue.withhold(d.Item, e.value, delay))}
 	resp, earlier, err := e.commitRemoval(ctx, withheld)
 	switch {
 	case coordv1.LacksSpace(err):
@@ -148,7 +151,7 @@ func (d *Delivery) leaveInPlace(ctx context.Context, delay clientv3.LeaseID) (he
 
 // withhold returns the put of a claim that keeps all consumers from an item until the lease expires.
 func (q *Queue) withhold(item, value string, delay clientv3.LeaseID) clientv3.Op {
-	return clientv3.OpPut(q.path+claimsDir+item+"/"+newAttemptID(), value, clientv3.WithLease(delay))
+	return clientv3.OpPut(q.path+keys.ClaimsDir+item+"/"+keys.NewAttempt(), value, clientv3.WithLease(delay))
 }
 
 // hasFailed reports whether the item goes to the queue for failed items.
@@ -175,16 +178,16 @@ func (d *Delivery) move(ctx context.Context, delay clientv3.LeaseID) (held bool,
 		if err != nil {
 			return false, err
 		}
-		next.when, next.otherwise = append(next.when, e.guard()), []clientv3.Op{clientv3.OpGet(e.key, clientv3.WithKeysOnly())}
-		next.then = slices.Concat(e.deletes(), []clientv3.Op{clientv3.OpDelete(d.queue.path + itemsDir + d.Item)}, next.then)
+		next.If, next.Else = append(next.If, e.guard()), []clientv3.Op{clientv3.OpGet(e.key, clientv3.WithKeysOnly())}
+		next.Then = slices.Concat(e.deletes(), []clientv3.Op{clientv3.OpDelete(d.queue.path + keys.ItemsDir + d.Item)}, next.Then)
 		if delay != clientv3.NoLease {
-			next.then = append(next.then, to.withhold(next.items[0], e.value, delay))
+			next.Then = append(next.Then, to.withhold(next.items[0], e.value, delay))
 		}
-		resp, earlier, err := e.commitRemoval(ctx, next.transaction)
+		resp, earlier, err := e.commitRemoval(ctx, next.Txn)
 		if err != nil {
 			return false, err
 		}
-		if resp.Succeeded || keyOf(resp, 0).GetCreateRevision() != e.revision { // else another item was put meanwhile
+		if resp.Succeeded || txn.Key(resp, 0).GetCreateRevision() != e.revision { // else another item was put meanwhile
 			e.session.claimed.Delete(d)
 			return resp.Succeeded || earlier, nil
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
 )
 
 // do runs f while it holds what acquire returns. See Mutex.Do.
@@ -23,7 +24,7 @@ func do(ctx context.Context, acquire func(context.Context) (*Hold, error), f fun
 
 // call runs f with a context that carries the hold, and ends with it.
 func (h *Hold) call(ctx context.Context, f func(context.Context, *Hold) error) error {
-	held, stop := join(ctx, h.Context())
+	held, stop := contexts.Merge(ctx, h.Context())
 	defer stop()
 	return f(withNested(held, h), h)
 }
@@ -68,7 +69,7 @@ func (s *Session) nestedOn(ctx context.Context, match func(*Hold) bool) (held []
 		return nil, nil
 	}
 
-	ctx, stop := join(ctx, s.ctx)
+	ctx, stop := contexts.Merge(ctx, s.ctx)
 	defer stop()
 	for _, hold := range nestedIn(ctx) {
 		if !match(hold) || hold.Valid() != nil {

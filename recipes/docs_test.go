@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // goBlocks returns the fragments of Go on a page of the manual.
@@ -133,7 +135,7 @@ func build(t *testing.T, files map[string]string, flags ...string) string {
 		}
 	}
 	list := filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(list, []byte(toJSON(overlay)), 0o600); err != nil {
+	if err := os.WriteFile(list, []byte(keys.JSON(overlay)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	args := append([]string{"build", "-overlay", list}, flags...)

@@ -11,6 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Bounds and defaults of double barriers.
@@ -72,7 +74,7 @@ func NewDoubleBarrier(s *Session, name string, parties int, o *DoubleBarrierOpti
 // left. The error is a *LostError if the session ended or another client deleted the party's key. It is
 // ErrPartiesDiffer if the parties in the round wait for another number of parties; that does not disturb them.
 func (b *DoubleBarrier) Enter(ctx context.Context) (round *Round, err error) {
-	attempt := newAttemptID()
+	attempt := keys.NewAttempt()
 	err = b.do(ctx, "enter", func(ctx context.Context) (err error) {
 		if b.session.resumed {
 			round, err = b.resume(ctx)
@@ -104,9 +106,9 @@ func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
 	if err != nil {
 		return nil, err
 	}
-	gathering := keyOf(resp, 0)
+	gathering := txn.Key(resp, 0)
 	for _, kv := range resp.Responses[1].GetResponseRange().Kvs {
-		round, attempt, isMember := strings.Cut(string(kv.Key[len(b.rounds()):]), "/"+memberDir)
+		round, attempt, isMember := strings.Cut(string(kv.Key[len(b.rounds()):]), "/"+keys.PartiesDir)
 		generation, err := strconv.ParseInt(round, 16, 64)
 		if err != nil || !isMember || kv.Lease != int64(b.session.lease) || kv.CreateRevision > b.session.epoch.seen {
 			continue
@@ -128,7 +130,7 @@ func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
 // just ended.
 func (b *DoubleBarrier) gather(ctx context.Context, attempt string) (*Round, error) {
 	key, value := b.roundKey(), strconv.Itoa(b.parties)
-	resp, err := b.session.transact(ctx, []clientv3.Cmp{absent(key)},
+	resp, err := b.session.transact(ctx, []clientv3.Cmp{txn.Absent(key)},
 		[]clientv3.Op{clientv3.OpPut(key, value)}, []clientv3.Op{clientv3.OpGet(key)})
 	if err != nil {
 		return nil, err
@@ -136,7 +138,7 @@ func (b *DoubleBarrier) gather(ctx context.Context, attempt string) (*Round, err
 	if resp.Succeeded {
 		return b.newRound(resp.Header.Revision, attempt), b.sweep(ctx)
 	}
-	found := keyOf(resp, 0)
+	found := txn.Key(resp, 0)
 	r := b.newRound(found.CreateRevision, attempt)
 	if string(found.Value) != value {
 		return nil, r.refuse(ctx)
@@ -144,10 +146,10 @@ func (b *DoubleBarrier) gather(ctx context.Context, attempt string) (*Round, err
 	return r, nil
 }
 
-func (b *DoubleBarrier) roundKey() string { return b.path + roundKey }
+func (b *DoubleBarrier) roundKey() string { return b.path + keys.Round }
 
 // rounds returns the prefix of the keys of all rounds, except <path>/round.
-func (b *DoubleBarrier) rounds() string { return b.path + roundsDir }
+func (b *DoubleBarrier) rounds() string { return b.path + keys.RoundsDir }
 
 // sweep deletes the remaining keys of rounds whose parties all died. The party that creates a round calls it.
 func (b *DoubleBarrier) sweep(ctx context.Context) error {
@@ -157,10 +159,10 @@ func (b *DoubleBarrier) sweep(ctx context.Context) error {
 	}
 	previous := ""
 	for _, kv := range resp.Responses[0].GetResponseRange().Kvs {
-		dir, isOutcome := strings.CutSuffix(string(kv.Key), outcomeKey)
+		dir, isOutcome := strings.CutSuffix(string(kv.Key), keys.Outcome)
 		if isOutcome && !strings.HasPrefix(previous, dir) { // the keys of parties come before the outcome
-			empty := absent(dir + memberDir).WithPrefix()
-			if _, err := b.session.applyIf(ctx, empty, deletePrefixes(dir)...); err != nil {
+			empty := txn.Absent(dir + keys.PartiesDir).WithPrefix()
+			if _, err := b.session.applyIf(ctx, empty, txn.DeletePrefixes(dir)...); err != nil {
 				return err
 			}
 		}

@@ -11,6 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 func (f *fixture) double(s *Session, parties int) *DoubleBarrier {
@@ -47,7 +49,7 @@ func (f *fixture) awaitMembers(b *DoubleBarrier, n int) {
 
 func (f *fixture) members(b *DoubleBarrier) []string {
 	f.Helper()
-	return slices.DeleteFunc(f.below(b.rounds()), func(key string) bool { return !strings.Contains(key, "/"+memberDir) })
+	return slices.DeleteFunc(f.below(b.rounds()), func(key string) bool { return !strings.Contains(key, "/"+keys.PartiesDir) })
 }
 
 // cleared fails the test if any key of the barrier remains.
@@ -413,14 +415,14 @@ func TestDoubleBarrierWithdrawsLater(t *testing.T) {
 func isEnter(req *pb.TxnRequest) bool {
 	return slices.ContainsFunc(req.Success, func(op *pb.RequestOp) bool {
 		put := op.GetRequestPut()
-		return strings.Contains(string(put.GetKey()), "/"+memberDir) && !put.GetIgnoreValue()
+		return strings.Contains(string(put.GetKey()), "/"+keys.PartiesDir) && !put.GetIgnoreValue()
 	})
 }
 
 // isBegin matches the confirmation of a party, which may begin the round.
 func isBegin(req *pb.TxnRequest) bool {
 	return slices.ContainsFunc(req.GetSuccess(), func(op *pb.RequestOp) bool {
-		return string(op.GetRequestPut().GetValue()) == roundReady || isBegin(op.GetRequestTxn())
+		return string(op.GetRequestPut().GetValue()) == keys.RoundReady || isBegin(op.GetRequestTxn())
 	})
 }
 
@@ -616,13 +618,13 @@ func checkRounds(events []event, b *DoubleBarrier, parties int) (violations []st
 			generation, key, _ := strings.Cut(strings.TrimPrefix(key, b.rounds()), "/")
 			r := of(generation)
 			switch {
-			case ev.Deleted && strings.HasPrefix(key, memberDir):
+			case ev.Deleted && strings.HasPrefix(key, keys.PartiesDir):
 				r.members--
-			case strings.HasPrefix(key, memberDir) && ev.Created != ev.Revision:
+			case strings.HasPrefix(key, keys.PartiesDir) && ev.Created != ev.Revision:
 				if r.entered != parties {
 					reportViolation("a party confirms after only %d entered", r.entered)
 				}
-			case strings.HasPrefix(key, memberDir):
+			case strings.HasPrefix(key, keys.PartiesDir):
 				r.members++
 				if r.entered++; r.ready || r.broken || r.entered > parties {
 					reportViolation("party %d enters a round that is over or full", r.entered)
@@ -635,7 +637,7 @@ func checkRounds(events []event, b *DoubleBarrier, parties int) (violations []st
 				if r.ready || r.broken {
 					reportViolation("the round has a second outcome %s", ev.Value)
 				}
-				r.ready, r.broken = ev.Value == roundReady, ev.Value == roundBroken
+				r.ready, r.broken = ev.Value == keys.RoundReady, ev.Value == keys.RoundBroken
 				if r.ready && (r.members != parties || r.entered != parties) {
 					reportViolation("the round is ready with %d parties in it after %d entered", r.members, r.entered)
 				}
@@ -677,7 +679,7 @@ func TestDoubleBarrierStress(t *testing.T) {
 		}
 		began := 0
 		for _, ev := range events {
-			if ev.Value == roundReady && ev.Created == ev.Revision {
+			if ev.Value == keys.RoundReady && ev.Created == ev.Revision {
 				began++
 			}
 		}
@@ -726,15 +728,15 @@ func TestRoundCheckerFindsViolations(t *testing.T) {
 	b := &DoubleBarrier{object: object{path: "/p"}}
 	put := func(key, value string) event { return event{Key: "/p/" + key, Value: value} }
 	del := func(key string) event { return event{Key: "/p/" + key, Deleted: true} }
-	both := []event{put("g/1/m/a", ""), put("g/1/m/b", ""), put("g/1/outcome", roundReady), put("in", "1"), put("in", "1")}
+	both := []event{put("g/1/m/a", ""), put("g/1/m/b", ""), put("g/1/outcome", keys.RoundReady), put("in", "1"), put("in", "1")}
 	for want, h := range map[string][]event{
 		"":               append(slices.Clone(both), del("g/1/m/a"), del("g/1/m/b"), del("g/1/outcome"), put("out", "1"), put("out", "1")),
 		"goes on":        {put("g/1/m/a", ""), put("in", "1")},
 		"before 1":       append(slices.Clone(both), del("g/1/m/a"), put("out", "1")),
-		"ready with 1":   {put("g/1/m/a", ""), put("g/1/outcome", roundReady)},
-		"ready with 2":   {put("g/1/m/a", ""), del("g/1/m/a"), put("g/1/m/b", ""), put("g/1/m/c", ""), put("g/1/outcome", roundReady)},
+		"ready with 1":   {put("g/1/m/a", ""), put("g/1/outcome", keys.RoundReady)},
+		"ready with 2":   {put("g/1/m/a", ""), del("g/1/m/a"), put("g/1/m/b", ""), put("g/1/m/c", ""), put("g/1/outcome", keys.RoundReady)},
 		"over or full":   append(slices.Clone(both), put("g/1/m/c", "")),
-		"second outcome": append(slices.Clone(both), put("g/1/outcome", roundBroken)),
+		"second outcome": append(slices.Clone(both), put("g/1/outcome", keys.RoundBroken)),
 		"confirms after": {put("g/1/m/a", ""), {Key: "/p/g/1/m/a", Created: 1, Revision: 2}},
 		"cleared with":   append(slices.Clone(both), del("g/1/outcome")),
 	} {

@@ -7,6 +7,8 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -68,10 +70,10 @@ type Election struct {
 func NewElection(s *Session, name string, o *ElectionOptions) *Election {
 	options := withDefaults(o)
 	e := &Election{contended: contended{newObject(s, electionKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
-	e.leaders = e.path + holdersDir
+	e.leaders = e.path + keys.HoldersDir
 	e.takesLeaderKey = options.Prefix == DefaultElectionPrefix && !options.NoEtcdKey && !options.BothLayouts
 	if options.EtcdLayout {
-		e.path, e.leaders, e.err = etcdPath(name), etcdPath(name), options.Validate()
+		e.path, e.leaders, e.err = keys.EtcdPath(name), keys.EtcdPath(name), options.Validate()
 	}
 	if options.BothLayouts {
 		e.mirror = NewElection(s, name, LayoutEtcd.Election())
@@ -92,7 +94,7 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	}
 	switch {
 	case e.inEtcdLayout():
-		return e.campaignInEtcdLayout(ctx, newAttemptID(), value, prefixQueue(e.path))
+		return e.campaignInEtcdLayout(ctx, keys.NewAttempt(), value, prefixQueue(e.path))
 	case e.mirror != nil:
 		return e.campaignInBothLayouts(ctx, value)
 	}
@@ -110,7 +112,7 @@ func (e *Election) campaignInEtcdLayout(caller context.Context, attempt, value s
 	}
 	w, _ := e.waiterInEtcdLayout(attempt, value)
 	w.queue = queue
-	ctx, stop := join(caller, w.ctx)
+	ctx, stop := contexts.Merge(caller, w.ctx)
 	defer stop()
 	ahead, err := w.enqueue(ctx, false, w.commit)
 	entered := w.lastHeader.Load()
@@ -149,7 +151,7 @@ func (e *Election) RunForever(ctx context.Context, value string, lead func(conte
 
 // run calls lead and then resigns. If l was lost, it ignores lead's error, because lead had to stop.
 func (l *Leadership) run(ctx context.Context, lead func(context.Context, *Leadership) error) error {
-	leading, stop := join(ctx, l.Context())
+	leading, stop := contexts.Merge(ctx, l.Context())
 	defer stop()
 	err := lead(fence.NewContext(leading, l.Token()), l)
 	lost, unconfirmed := l.hold.finish(ctx)
@@ -171,7 +173,7 @@ func (e *Election) Resume(key string, revision int64) *Leadership {
 	c.revision = revision
 	hold := &Hold{ownership: ownership{entry: c}, remove: c.remove}
 	if e.takesLeaderKey { // it may have one, unless the user may not write it
-		c.mirror, c.outlivesMirror = leaderKey(e.path, c.attempt()), true
+		c.mirror, c.outlivesMirror = keys.Leader(e.path, c.attempt()), true
 		hold.remove = c.removeAndThenMirror
 	}
 	return newLeadership(hold, nil)

@@ -5,6 +5,9 @@ import (
 	"slices"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // campaignInBothLayouts wins the election, and then its mirror in etcd's layout. All candidates use this order, so no two
@@ -17,10 +20,10 @@ func (e *Election) campaignInBothLayouts(ctx context.Context, value string) (*Le
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop := join(ctx, own.Context())
+	ctx, stop := contexts.Merge(ctx, own.Context())
 	defer stop()
-	_, _, attempt, _ := splitKey(own.Key()) // as for a lock, it tells others that the two keys belong together
-	mirror, err := e.mirror.campaignInEtcdLayout(ctx, attempt, value, etcdQueue{prefix: e.mirror.path, skipsData: true})
+	_, _, attempt, _ := keys.Split(own.Key()) // as for a lock, it tells others that the two keys belong together
+	mirror, err := e.mirror.campaignInEtcdLayout(ctx, attempt, value, etcdQueue{EtcdQueue: keys.EtcdQueue{Path: e.mirror.path, SkipsData: true}})
 	if err != nil {
 		own.entry.abandon()
 		return nil, err
@@ -45,9 +48,9 @@ func addCandidates(elections []Listing, inEtcd Listing) []Listing {
 	places := elections[i].Places
 	var others []Place
 	for _, candidate := range inEtcd.Places {
-		_, _, attempt, _ := splitEtcdKey(candidate.Key)
-		j := slices.IndexFunc(places, func(p Place) bool { return p.Key == elections[i].Path+holdersDir+attempt })
-		if isLeaderKey(inEtcd.Name, candidate.BlockedBy) { // that key belongs to one of the places
+		_, _, attempt, _ := keys.SplitEtcd(candidate.Key)
+		j := slices.IndexFunc(places, func(p Place) bool { return p.Key == elections[i].Path+keys.HoldersDir+attempt })
+		if keys.IsLeader(inEtcd.Name, candidate.BlockedBy) { // that key belongs to one of the places
 			candidate.BlockedBy = ""
 		}
 		if j < 0 {

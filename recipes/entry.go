@@ -15,6 +15,9 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // entry is one attempt's key in the store, with its related keys. The key is a waiter's or a holder's. Its create
@@ -78,11 +81,11 @@ func (e *entry) tombstone() string {
 	if e.inEtcdLayout() {
 		return ""
 	}
-	return e.path + abandonedDir + e.attempt()
+	return keys.Tombstone(e.path, e.attempt())
 }
 
 // guard compares that e's key still has the create revision with which e entered.
-func (e *entry) guard() clientv3.Cmp { return createdAt(e.key, e.revision) }
+func (e *entry) guard() clientv3.Cmp { return txn.CreatedAt(e.key, e.revision) }
 
 // ambiguous reports whether a creation may still be applied.
 func (e *entry) ambiguous() bool { return e.unanswered > 0 || e.named }
@@ -92,11 +95,11 @@ func (e *entry) ambiguous() bool { return e.unanswered > 0 || e.named }
 func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
 	whole := []clientv3.Cmp{e.guard()}
 	if e.needsMirror() {
-		whole = append(whole, createdAt(e.mirror, e.revision))
+		whole = append(whole, txn.CreatedAt(e.mirror, e.revision))
 	}
 	resp, err := e.session.transact(ctx, whole, ops, e.readTombstone())
 	if err == nil && !resp.Succeeded {
-		e.findBreaker(ctx, keyOf(resp, 0))
+		e.findBreaker(ctx, txn.Key(resp, 0))
 		err = e.lost()
 	}
 	if errors.Is(err, ErrLost) {
@@ -112,7 +115,7 @@ func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResp
 // lost returns the error for an entry whose key is gone. For a request in its queue that is no reason to ask for the
 // lease: another client deletes the key when it grants the request.
 func (e *entry) lost() error {
-	if e.key == e.path+queueDir+e.attempt() {
+	if e.key == e.path+keys.QueueDir+e.attempt() {
 		if err := e.session.Valid(); err != nil {
 			return err
 		}
@@ -128,16 +131,16 @@ type reply struct {
 }
 
 // committer sends a transaction once: entry.commit, waiter.untilTurn or waiter.commitAsFallback.
-type committer func(context.Context, transaction) (reply, error)
+type committer func(context.Context, txn.Txn) (reply, error)
 
 // commit gives up early if the member does not respond and the budget allows it, so that the next try goes to another
 // member. The time doubles after two such tries. A creation is not hedged: the entry must know how many are unanswered.
-func (e *entry) commit(ctx context.Context, t transaction) (reply, error) {
+func (e *entry) commit(ctx context.Context, t txn.Txn) (reply, error) {
 	return e.commitThrough(ctx, e.session.client, t)
 }
 
 // commitThrough is commit with another KV than that of the session's client.
-func (e *entry) commitThrough(ctx context.Context, kv clientv3.KV, t transaction) (reply, error) {
+func (e *entry) commitThrough(ctx context.Context, kv clientv3.KV, t txn.Txn) (reply, error) {
 	s := e.session
 	if s.hasSeveralEndpoints() {
 		var giveUp context.CancelFunc
@@ -150,14 +153,14 @@ func (e *entry) commitThrough(ctx context.Context, kv clientv3.KV, t transaction
 			}
 		}).Stop()
 	}
-	resp, err := t.commit(ctx, kv)
+	resp, err := t.Commit(ctx, kv)
 	return reply{TxnResponse: resp}, err
 }
 
 // create commits t, which puts e's keys, and returns the last reply. It can repeat t until it is answered, because it
 // also compares that the key does not exist. Afterwards e.revision is 0 if the conditions did not hold.
-func (e *entry) create(ctx context.Context, t transaction, commit committer) (last reply, err error) {
-	reads := len(t.otherwise)
+func (e *entry) create(ctx context.Context, t txn.Txn, commit committer) (last reply, err error) {
+	reads := len(t.Else)
 	t = e.onlyIfNew(t)
 	err = e.session.retry(ctx, func(try context.Context) (err error) {
 		e.unanswered++
@@ -189,20 +192,20 @@ func (e *entry) answered(err error) {
 func (e *entry) mayExist() bool { return e.revision != 0 || e.unanswered > 0 || e.maybeApplied }
 
 // onlyIfNew adds to t the conditions of every creation, and the reads that recognize needs.
-func (e *entry) onlyIfNew(t transaction) transaction {
+func (e *entry) onlyIfNew(t txn.Txn) txn.Txn {
 	const added = 3 // an Op is large, so the slices should grow only once
-	t.when, t.otherwise = slices.Grow(t.when, added), slices.Grow(t.otherwise, added)
+	t.If, t.Else = slices.Grow(t.If, added), slices.Grow(t.Else, added)
 
-	t.when, t.otherwise = append(t.when, absent(e.key)), append(t.otherwise, clientv3.OpGet(e.key))
+	t.If, t.Else = append(t.If, txn.Absent(e.key)), append(t.Else, clientv3.OpGet(e.key))
 	if other := cmp.Or(e.tombstone(), e.mirror); other != "" {
-		t.when, t.otherwise = append(t.when, absent(other)), append(t.otherwise, clientv3.OpGet(other, clientv3.WithKeysOnly()))
+		t.If, t.Else = append(t.If, txn.Absent(other)), append(t.Else, clientv3.OpGet(other, clientv3.WithKeysOnly()))
 	}
 	if !e.inEtcdLayout() {
-		t.when, t.otherwise = append(t.when, e.session.epoch.unchanged()), append(t.otherwise, clientv3.OpGet(EpochKey))
+		t.If, t.Else = append(t.If, e.session.epoch.unchanged()), append(t.Else, clientv3.OpGet(EpochKey))
 	}
 	if e.named { // the attempt may already have another key, as a reader instead of a writer
 		for _, key := range e.relatedKeys {
-			t.when = append(t.when, absent(key))
+			t.If = append(t.If, txn.Absent(key))
 		}
 	}
 	return t
@@ -211,7 +214,7 @@ func (e *entry) onlyIfNew(t transaction) transaction {
 // find reads whether another process has created the key of a named attempt. Then e has its revision. The errors are
 // those of recognize.
 func (e *entry) find(ctx context.Context) error {
-	resp, err := e.session.read(ctx, e.onlyIfNew(transaction{}).otherwise...)
+	resp, err := e.session.read(ctx, e.onlyIfNew(txn.Txn{}).Else...)
 	if err != nil {
 		return err
 	}
@@ -222,9 +225,9 @@ func (e *entry) find(ctx context.Context) error {
 // recognize finds out why a creation changed nothing: the key exists from an earlier try or belongs to another session,
 // the epoch has changed, the attempt was given up, or the conditions did not hold.
 func (e *entry) recognize(read []*pb.ResponseOp) error {
-	found, other := firstOf(read), firstOf(read[1:])
+	found, other := txn.First(read), txn.First(read[1:])
 	if !e.inEtcdLayout() {
-		switch err := e.session.sameEpoch(firstOf(read[2:])); {
+		switch err := e.session.sameEpoch(txn.First(read[2:])); {
 		case err != nil:
 			return err
 		case found == nil && other != nil: // the tombstone
@@ -238,7 +241,7 @@ func (e *entry) recognize(read []*pb.ResponseOp) error {
 	}
 	if found != nil {
 		e.revision, e.value = found.CreateRevision, string(found.Value)
-		e.outlivesMirror = e.mirror != "" && parseEntryValue(e.value).Mirrored
+		e.outlivesMirror = e.mirror != "" && keys.ParseEntryValue(e.value).Mirrored
 	}
 	return nil
 }
@@ -253,11 +256,11 @@ type createTxn struct {
 }
 
 // send commits a transaction that creates e. It waits for the reply until this try or its caller gives up.
-func (e *entry) send(caller, try context.Context, t transaction, commit committer) (reply, error) {
+func (e *entry) send(caller, try context.Context, t txn.Txn, commit committer) (reply, error) {
 	if e.session.attached {
 		return commit(try, t)
 	}
-	ctx, end := join(context.WithoutCancel(try), e.session.ctx)
+	ctx, end := contexts.Merge(context.WithoutCancel(try), e.session.ctx)
 	c := &createTxn{answered: make(chan struct{}), end: end}
 	e.session.work(func() {
 		defer close(c.answered)

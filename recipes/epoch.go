@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // EpochKey is the key of the store's epoch, a decimal number; without the key the epoch is 0. The epoch is part of
@@ -31,7 +32,7 @@ func ReadEpoch(ctx context.Context, kv clientv3.KV) (epoch uint64, modRevision i
 }
 
 func getEpoch(ctx context.Context, kv clientv3.KV, key string) (epoch, error) {
-	resp, err := newHedgedReads(kv).Get(ctx, key)
+	resp, err := txn.NewReads(kv).Get(ctx, key)
 	if err != nil {
 		return epoch{}, fmt.Errorf("recipes: read the epoch: %w", err)
 	}
@@ -88,7 +89,7 @@ func raiseEpoch(ctx context.Context, kv clientv3.KV, key string) (uint64, error)
 		}
 		epoch := max(old.number+1, uint64(max(time.Now().UnixMicro(), 0)))
 		resp, err := kv.Txn(ctx).
-			If(modifiedAt(key, old.revision)).
+			If(txn.ModifiedAt(key, old.revision)).
 			Then(clientv3.OpPut(key, strconv.FormatUint(epoch, 10))).
 			Commit()
 		if err != nil {
@@ -130,7 +131,7 @@ func (s *Session) readEpoch(ctx context.Context) (err error) {
 func (s *Session) beginEpoch(ctx context.Context) error {
 	unused := clientv3.Compare(clientv3.LeaseValue(reserved.Recipes).WithPrefix(), "=", clientv3.NoLease)
 	_, err := s.client.Txn(ctx).
-		If(absent(EpochKey), unused).
+		If(txn.Absent(EpochKey), unused).
 		Then(clientv3.OpPut(EpochKey, strconv.FormatInt(time.Now().UnixMicro(), 10))).
 		Commit()
 	switch {
@@ -143,11 +144,11 @@ func (s *Session) beginEpoch(ctx context.Context) error {
 	return err
 }
 
-// unchanged returns a condition that is true while the store has the session's epoch. It compares the value: after a
+// txn.Unchanged returns a condition that is true while the store has the session's epoch. It compares the value: after a
 // restore another epoch can have the same revision.
 func (e epoch) unchanged() clientv3.Cmp {
 	if e.text == "" {
-		return absent(EpochKey)
+		return txn.Absent(EpochKey)
 	}
 	return clientv3.Compare(clientv3.Value(EpochKey), "=", e.text)
 }

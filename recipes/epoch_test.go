@@ -10,6 +10,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/namespace"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // ownEpoch returns a part of the store with a separate epoch, because all tests share the store's epoch.
@@ -97,7 +99,7 @@ func TestReadEpochEndsWithItsContext(t *testing.T) {
 // inNamespace returns a client for a key prefix that only this test uses.
 func (f *fixture) inNamespace() *clientv3.Client {
 	c := dial(f, f.client.Endpoints()[0])
-	prefix := f.Name() + newAttemptID()
+	prefix := f.Name() + keys.NewAttempt()
 	c.KV, c.Watcher, c.Lease = namespace.NewKV(c.KV, prefix), namespace.NewWatcher(c.Watcher, prefix), namespace.NewLease(c.Lease, prefix)
 	return c
 }
@@ -120,7 +122,7 @@ func TestSessionBeginsTheEpochOfItsNamespace(t *testing.T) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		if _, err := c.Put(ctx, DefaultLockPrefix+"/one"+writersDir+newAttemptID(), "", clientv3.WithLease(lease.ID)); err != nil {
+		if _, err := c.Put(ctx, DefaultLockPrefix+"/one"+keys.WritersDir+keys.NewAttempt(), "", clientv3.WithLease(lease.ID)); err != nil {
 			f.Fatal(err)
 		}
 		openSession(f.T, c, 60)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // Errors to test for with errors.Is.
@@ -47,7 +48,7 @@ var (
 	// ErrNoLeader is the error of Election.Leader while nobody leads.
 	ErrNoLeader = errors.New("recipes: no leader")
 	// ErrInvalidName is the error of a name, or an operation's id, that is empty or longer than MaxNameBytes.
-	ErrInvalidName = errors.New("recipes: invalid name")
+	ErrInvalidName = keys.ErrInvalidName
 	// ErrBarrierBroken is the error of DoubleBarrier.Enter when a party died or gave up before the round opened.
 	ErrBarrierBroken = errors.New("recipes: barrier broken")
 	// ErrPartiesDiffer is the error of DoubleBarrier.Enter if the parties in the round wait for another number of
@@ -82,9 +83,6 @@ func (e *LostError) Unwrap() error { return e.Err }
 func isTransientRefusal(err error) bool {
 	return storeerr.IsTransient(err) && !storeerr.MayHaveApplied(err)
 }
-
-// isDenied reports whether no role of the user permits a request.
-func isDenied(err error) bool { return storeerr.KindOf(err) == storeerr.Denied }
 
 // timeoutError is the error of an acquisition whose deadline has passed through no fault of the store: see TimedOut.
 type timeoutError struct{ error }

@@ -3,71 +3,43 @@ package recipes
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/url"
-	"strconv"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // etcd's lock library, its lock service and etcdctl lock queue with the keys <name>/<lease in hexadecimal>. A lock with
 // MutexOptions.BothLayouts has an entry in that queue and one in the queue of recipes. One transaction puts both keys, so
 // they have the same create revision. Both queues therefore have the same order, and no two entries can wait for each other.
-//
-// The key in one layout follows from the key in the other: an entry <name>/<lease>-<attempt> has the attempt's key in the
-// queue of recipes. An attached session uses etcd's own key, <name>/<lease>, and the lease as its attempt.
-
-// readSuffix ends the key of a reader in etcd's layout. Other readers do not wait for it.
-const readSuffix = "-r"
-
-// etcdPath returns the path of a name in etcd's layout. It ends in a slash, unlike a path in recipes' own layout.
-func etcdPath(name string) string { return name + "/" }
 
 func (o *object) inEtcdLayout() bool { return strings.HasSuffix(o.path, "/") }
-
-// etcdKey returns the key of an attempt in etcd's layout. In etcd's library all attempts of one lease share a key. Here
-// each attempt has its own. Other programs accept that: they look only at the prefix and the create revision.
-func etcdKey(path string, lease clientv3.LeaseID, attempt string, mode fence.Mode) string {
-	key := fmt.Sprintf("%s%x", path, int64(lease))
-	if attempt != leaseAttempt(lease) {
-		key += "-" + attempt
-	}
-	if mode == fence.Shared {
-		key += readSuffix
-	}
-	return key
-}
-
-// leaseAttempt returns the attempt id of a lease that has only one attempt. It begins with 16 zeros, unlike random ids,
-// which begin with the time.
-func leaseAttempt(lease clientv3.LeaseID) string {
-	return fmt.Sprintf("%0*x", 2*attemptBytes, int64(lease))
-}
 
 // waiterInEtcdLayout returns an attempt that waits for all older keys below the path, and the attempt's name. An
 // attached session uses etcd's exact key in place of the given name, for the clients that it acts for.
 func (o *object) waiterInEtcdLayout(attempt, value string) (*waiter, string) {
 	s := o.session
 	if s.attached {
-		attempt = leaseAttempt(s.lease)
+		attempt = keys.LeaseAttempt(s.lease)
 	}
-	e := o.newEntry(etcdKey(o.path, s.lease, attempt, fence.Exclusive), value)
+	e := o.newEntry(keys.EtcdKey(o.path, s.lease, attempt, fence.Exclusive), value)
 	return &waiter{entry: e, queue: prefixQueue(o.path), puts: []clientv3.Op{s.put(e.key, value)}}, attempt
 }
 
 func (l *lock) newEtcdWaiter() *waiter {
 	if l.mirrorPath == "" {
-		w, _ := l.waiterInEtcdLayout(newAttemptID(), l.reason)
-		w.queue = etcdQueue{prefix: l.path}
+		w, _ := l.waiterInEtcdLayout(keys.NewAttempt(), l.reason)
+		w.queue = etcdQueue{EtcdQueue: keys.EtcdQueue{Path: l.path}}
 		return w
 	}
-	w, attempt := l.waiterInEtcdLayout(newAttemptID(), "")
-	w.queue = etcdQueue{prefix: l.path, own: l.mirrorPath + queueDir, skipsData: true}
-	w.addMirror(l.mirrorPath+writersDir+attempt, l.entryValue())
+	w, attempt := l.waiterInEtcdLayout(keys.NewAttempt(), "")
+	w.queue = etcdQueue{EtcdQueue: keys.EtcdQueue{Path: l.path, Own: keys.LockQueue(l.mirrorPath, keys.WritersDir), SkipsData: true}}
+	w.addMirror(l.mirrorPath+keys.WritersDir+attempt, l.entryValue())
 	return w
 }
 
@@ -76,14 +48,13 @@ func (w *waiter) addMirror(key, value string) {
 	w.mirror, w.relatedKeys, w.puts = key, append(w.relatedKeys, key), append(w.puts, w.session.put(key, value))
 }
 
-// etcdQueue is what a lock waits for in etcd's queue and, for an entry with a mirror key, in the queue of recipes too.
+// etcdQueue is what a lock waits for in etcd's queue and, for an entry with a mirror, in our own queue too.
 type etcdQueue struct {
-	prefix, own string
-	skipsData   bool // it waits only for contenders
-	skipsLocks  bool // and not for those that are mirrors of our locks
+	keys.EtcdQueue
+	skipsLocks bool // it does not wait for the mirrors of our locks
 }
 
-func (l etcdQueue) ownPrefix() string { return l.own }
+func (l etcdQueue) ownPrefix() string { return string(l.Own) }
 
 // etcdPage is how many keys of etcd's queue are read first. The same range also has the keys of locks with longer
 // names.
@@ -97,10 +68,10 @@ func (l etcdQueue) reads(e *entry) []clientv3.Op {
 // page reads the newest keys of etcd's queue up to the create revision from, and the newest key of recipes' queue up to
 // older; 0 means all.
 func (l etcdQueue) page(e *entry, from, older, limit int64) []clientv3.Op {
-	ops := []clientv3.Op{clientv3.OpGet(l.prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(limit),
+	ops := []clientv3.Op{clientv3.OpGet(l.Path, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(limit),
 		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortDescend), clientv3.WithMaxCreateRev(from))}
 	if e.mirror != "" {
-		ops = append(ops, clientv3.OpGet(l.own, append(clientv3.WithLastCreate(), clientv3.WithMaxCreateRev(older))...))
+		ops = append(ops, clientv3.OpGet(string(l.Own), append(clientv3.WithLastCreate(), clientv3.WithMaxCreateRev(older))...))
 	}
 	return ops
 }
@@ -113,7 +84,7 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 		read, older = e.session.read, resp.Header.Revision
 	}
 	for from, limit := older, int64(2*etcdPage); ; limit *= 2 {
-		newest := keyOf(resp, 1)
+		newest := txn.Key(resp, 1)
 		if newest != nil && !e.isOwn(newest) && !endsWithEtcdKey(newest) {
 			return predecessorOf(newest, resp), nil // not its mirror, which can go earlier or stay longer
 		}
@@ -131,7 +102,7 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 			return nil, nil
 		default: // its key in etcd's layout was deleted, for example by etcdctl del: the lock is released
 			key := string(newest.Key)
-			if _, err := e.session.applyIf(ctx, createdAt(key, newest.CreateRevision), deletePrefixes(key)...); err != nil {
+			if _, err := e.session.applyIf(ctx, txn.CreatedAt(key, newest.CreateRevision), txn.DeletePrefixes(key)...); err != nil {
 				return nil, err
 			}
 		}
@@ -142,21 +113,21 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 }
 
 // newestInPage returns the newest key that e waits for in a page of etcd's queue, or nil.
-func (l etcdQueue) newestInPage(ctx context.Context, read reader, e *entry, resp *clientv3.TxnResponse) (*mvccpb.KeyValue, error) {
+func (l etcdQueue) newestInPage(ctx context.Context, read txn.Reader, e *entry, resp *clientv3.TxnResponse) (*mvccpb.KeyValue, error) {
 	var keys []*mvccpb.KeyValue
 	for _, kv := range resp.Responses[0].GetResponseRange().GetKvs() {
-		if l.covers(string(kv.Key)) && !e.isOwn(kv) {
+		if l.Covers(string(kv.Key)) && !e.isOwn(kv) {
 			keys = append(keys, kv)
 		}
 	}
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	isMirror := e.mirror != "" && keys[0].CreateRevision == keyOf(resp, 1).GetCreateRevision()
-	if !l.skipsData || isMirror {
+	isMirror := e.mirror != "" && keys[0].CreateRevision == txn.Key(resp, 1).GetCreateRevision()
+	if !l.SkipsData || isMirror {
 		return keys[0], nil
 	}
-	contenders, err := readContenders(ctx, read, l.prefix, keys, 0)
+	contenders, err := readContenders(ctx, read, l.Path, keys, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -186,66 +157,42 @@ func (l etcdQueue) free(ctx context.Context, e *entry) ([]clientv3.Cmp, error) {
 	if ahead != nil {
 		return nil, ErrLocked
 	}
-	if l.own == "" {
+	if l.Own == "" {
 		return nil, nil
 	}
-	return []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(l.own).WithPrefix(), "<", resp.Header.Revision+1)}, nil
-}
-
-// waitsFor reports whether a key of etcd's queue is one to wait for.
-func (l etcdQueue) waitsFor(kv *mvccpb.KeyValue) bool {
-	return l.covers(string(kv.Key)) && (!l.skipsData || isContender(l.prefix, kv))
-}
-
-// covers reports whether a key can be one to wait for, by its name. A lock does not wait for one with a longer name, as
-// "tree" for "tree/leaf", and a reader does not wait for readers.
-func (l etcdQueue) covers(key string) bool {
-	rest, below := strings.CutPrefix(key, l.prefix)
-	reads := strings.HasSuffix(l.own, writersDir)
-	return below && !strings.Contains(rest, "/") && !(reads && strings.Contains(rest, readSuffix))
+	return []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(string(l.Own)).WithPrefix(), "<", resp.Header.Revision+1)}, nil
 }
 
 // EtcdLockKeys returns the keys to delete to release the holder of a key in etcd's layout: key itself and, if its name
 // has the form <name>/<lease> or <name>/<lease>-<attempt>, the key that MutexOptions.BothLayouts puts with it.
 func EtcdLockKeys(key string) []string {
-	name, lease, attempt, ok := splitEtcdKey(key)
-	attempt = cmp.Or(attempt, leaseAttempt(lease))
-	path, err := pathOf(DefaultLockPrefix, name)
-	if !ok || err != nil || !isAttemptID(attempt) {
+	name, lease, attempt, ok := keys.SplitEtcd(key)
+	attempt = cmp.Or(attempt, keys.LeaseAttempt(lease))
+	path, err := keys.Path(DefaultLockPrefix, name)
+	if !ok || err != nil || !keys.IsAttempt(attempt) {
 		return []string{key}
 	}
-	return []string{key, path + writersDir + attempt}
-}
-
-// splitEtcdKey splits the key of a lock in etcd's layout. attempt is "" in the keys of etcd's own programs.
-func splitEtcdKey(key string) (name string, lease clientv3.LeaseID, attempt string, ok bool) {
-	slash := strings.LastIndexByte(key, '/')
-	if slash < 0 {
-		return "", 0, "", false
-	}
-	digits, attempt, _ := strings.Cut(strings.TrimSuffix(key[slash+1:], readSuffix), "-")
-	id, err := strconv.ParseInt(digits, 16, 64)
-	return key[:slash], clientv3.LeaseID(id), attempt, err == nil && strconv.FormatInt(id, 16) == digits
+	return []string{key, path + keys.WritersDir + attempt}
 }
 
 // deleteMirror returns the deletion of the key in etcd's layout that belongs to an entry of recipes' queue, or nothing if
 // there is no such key. The holder's value says only whether it exists; its name follows from the entry's key.
 func deleteMirror(key string, lease clientv3.LeaseID, h Holder) []clientv3.Op {
-	path, dir, attempt, ok := splitKey(key)
+	path, dir, attempt, ok := keys.Split(key)
 	escaped, hasMirrors := strings.CutPrefix(path, DefaultLockPrefix+"/")
-	if dir == holdersDir { // a queued candidate has no key in etcd's layout yet
+	if dir == keys.HoldersDir { // a queued candidate has no key in etcd's layout yet
 		escaped, hasMirrors = strings.CutPrefix(path, DefaultElectionPrefix+"/")
 	}
 	name, err := url.PathUnescape(escaped)
 	if !ok || !hasMirrors || err != nil || !h.BothLayouts || lease == clientv3.NoLease {
 		return nil
 	}
-	mirror := etcdKey(etcdPath(name), lease, attempt, fence.Exclusive)
-	if dir == holdersDir {
-		return []clientv3.Op{clientv3.OpDelete(mirror), clientv3.OpDelete(leaderKey(path, attempt))}
+	mirror := keys.EtcdKey(keys.EtcdPath(name), lease, attempt, fence.Exclusive)
+	if dir == keys.HoldersDir {
+		return []clientv3.Op{clientv3.OpDelete(mirror), clientv3.OpDelete(keys.Leader(path, attempt))}
 	}
-	if attempt == leaseAttempt(lease) {
+	if attempt == keys.LeaseAttempt(lease) {
 		return []clientv3.Op{clientv3.OpDelete(mirror)}
 	}
-	return deletePrefixes(mirror) // a reader's key has a suffix
+	return txn.DeletePrefixes(mirror) // a reader's key has a suffix
 }

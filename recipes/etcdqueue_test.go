@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/coordd/coordd/e2e/cluster"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // inBoth returns a lock in both layouts that no other test uses.
@@ -98,7 +99,7 @@ func TestBothLayoutsExcludeAll(t *testing.T) {
 			}
 			release()
 		}
-		f.empty(DefaultLockPrefix+"/"+escape(f.ownName()), queueDir, abandonedDir)
+		f.empty(DefaultLockPrefix+"/"+keys.Escape(f.ownName()), keys.QueueDir, keys.TombstonesDir)
 		f.empty(f.ownName(), "/")
 	})
 }
@@ -231,7 +232,7 @@ func TestAttachedSessionInBothLayouts(t *testing.T) {
 			f.Errorf("the lease has two keys, %s and %s", again.Key(), held.Key())
 		}
 		waiting := f.lockLater(ctx, NewMutex(f.session, name, &MutexOptions{NoEtcdKey: true}))
-		f.awaitKeys(DefaultLockPrefix+"/"+escape(name)+queueDir, 2)
+		f.awaitKeys(DefaultLockPrefix+"/"+keys.Escape(name)+keys.QueueDir, 2)
 		for _, key := range EtcdLockKeys(held.Key()) {
 			if _, err := f.client.Delete(ctx, key); err != nil {
 				f.Fatal(err)
@@ -246,7 +247,7 @@ func TestAttachedSessionInBothLayouts(t *testing.T) {
 			}
 			f.unlock(f.lock(next))
 		}
-		f.empty(DefaultLockPrefix+"/"+escape(name), queueDir)
+		f.empty(DefaultLockPrefix+"/"+keys.Escape(name), keys.QueueDir)
 	})
 }
 
@@ -302,7 +303,7 @@ func TestListLocks(t *testing.T) {
 		}
 		stop()
 		f.empty("a/b", "/")
-		f.empty(DefaultLockPrefix+"/nightly", queueDir)
+		f.empty(DefaultLockPrefix+"/nightly", keys.QueueDir)
 		<-both.Context().Done()
 	})
 }
@@ -371,7 +372,7 @@ func TestBothLayoutsUnderLoad(t *testing.T) {
 			f.Error("no client got the lock")
 		}
 		f.awaitKeys(name+"/", 0)
-		f.awaitKeys(DefaultLockPrefix+"/"+escape(name)+queueDir, 0)
+		f.awaitKeys(DefaultLockPrefix+"/"+keys.Escape(name)+keys.QueueDir, 0)
 	})
 }
 

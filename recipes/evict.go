@@ -12,10 +12,9 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
-
-// evicted is the value of an attempt's tombstone after Break.
-const evicted = "evicted"
 
 // Break permanently removes the holder or waiter with this key and create revision, so that others can continue when a
 // holder does not. A running holder learns who did it and why, if that can be written. Its Hold.Context ends as soon
@@ -35,7 +34,7 @@ func (t thirdParty) breakPlace(ctx context.Context, key string, revision int64, 
 		return fmt.Errorf("recipes: break %s: %w", key, err)
 	}
 
-	if _, _, _, hears := splitKey(key); hears && p.State == Holding {
+	if _, _, _, hears := keys.Split(key); hears && p.State == Holding {
 		// The reason is only a courtesy, so no other failure to give it stops the removal.
 		if err := t.askToRelease(ctx, p, by); errors.Is(err, ErrKeyDeleted) {
 			return fmt.Errorf("recipes: break %s: %w", key, err)
@@ -47,18 +46,18 @@ func (t thirdParty) breakPlace(ctx context.Context, key string, revision int64, 
 // Break takes a place, as from Mutex.Places, away from its holder or waiter, in the name of the session's owner. See the
 // function Break. Unlike that, it continues until a healthy member answers or ctx ends.
 func (s *Session) Break(ctx context.Context, p Place, reason string) error {
-	return thirdParty{send: s.sendUntilAnswered, client: s.client}.breakPlace(ctx, p.Key, p.Revision, s.holder(reason))
+	return thirdParty{send: s.sendUntilAnswered, client: s.client}.breakPlace(ctx, p.Key, p.Revision, Holder(s.holder(reason)))
 }
 
 // placeAt reads the place of a key. It does not read the rest of the queue, so it reports every waiter for a lock as
 // Holding.
-func placeAt(ctx context.Context, send sender, key string) (Place, error) {
-	read, _, err := send(ctx, transaction{then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithPrefix())}})
+func placeAt(ctx context.Context, send txn.Sender, key string) (Place, error) {
+	read, _, err := send(ctx, txn.Txn{Then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithPrefix())}})
 	if err != nil {
 		return Place{}, err
 	}
 	resp := read.Responses[0].GetResponseRange()
-	if _, _, _, ok := splitKey(key); ok {
+	if _, _, _, ok := keys.Split(key); ok {
 		if places := buildPlaces(resp.Kvs, nil); len(places) == 1 {
 			return places[0], nil
 		}
@@ -68,7 +67,7 @@ func placeAt(ctx context.Context, send sender, key string) (Place, error) {
 		return Place{}, ErrKeyDeleted
 	}
 	p, found := etcdPlace(resp.Kvs[0]), false
-	if strings.HasSuffix(key, closedKey) {
+	if strings.HasSuffix(key, keys.Closed) {
 		p, found = barrierPlace(resp.Kvs[0])
 	}
 	if !found && !isEtcdLock(p) {
@@ -79,7 +78,7 @@ func placeAt(ctx context.Context, send sender, key string) (Place, error) {
 
 // evict is Break without a word to the holder.
 func (t thirdParty) evict(ctx context.Context, p Place) error {
-	held, err := t.removePlace(ctx, p, evicted)
+	held, err := t.removePlace(ctx, p, keys.Evicted)
 	if storeerr.Is(err, rpctypes.ErrLeaseNotFound) || (err == nil && !held) {
 		err = ErrKeyDeleted
 	}
@@ -92,16 +91,16 @@ func (t thirdParty) evict(ctx context.Context, p Place) error {
 // removePlace deletes all keys of a place and puts its tombstone with a value. held reports whether the place existed, or
 // may have: a member whose disk hangs passes a request on, and its copy then finds the place gone.
 func (t thirdParty) removePlace(ctx context.Context, p Place, tombstone string) (held bool, err error) {
-	path, dir, attempt, ok := splitKey(p.Key)
+	path, dir, attempt, ok := keys.Split(p.Key)
 	var ops []clientv3.Op
 	switch {
-	case ok && (dir == writersDir || dir == readersDir): // with the key in the other mode
-		ops = deletePrefixes(path+writersDir+attempt, path+readersDir+attempt)
-	case ok && dir == holdersDir && p.Holder.Item != "": // with the claim of the item
-		ops = deletePrefixes(p.Key, path+claimsDir+p.Holder.Item)
+	case ok && (dir == keys.WritersDir || dir == keys.ReadersDir): // with the key in the other mode
+		ops = txn.DeletePrefixes(path+keys.WritersDir+attempt, path+keys.ReadersDir+attempt)
+	case ok && dir == keys.HoldersDir && p.Holder.Item != "": // with the claim of the item
+		ops = txn.DeletePrefixes(p.Key, path+keys.ClaimsDir+p.Holder.Item)
 	case ok:
-		ops = deletePrefixes(p.Key)
-	case isEtcdLock(p), strings.HasSuffix(p.Key, closedKey):
+		ops = txn.DeletePrefixes(p.Key)
+	case isEtcdLock(p), strings.HasSuffix(p.Key, keys.Closed):
 		ops = []clientv3.Op{clientv3.OpDelete(p.Key)}
 	default:
 		return false, fmt.Errorf("recipes: %q is not the key of a place", p.Key)
@@ -109,7 +108,7 @@ func (t thirdParty) removePlace(ctx context.Context, p Place, tombstone string) 
 
 	mirror := deleteMirror(p.Key, p.Lease, p.Holder)
 	held, err = t.removeKeys(ctx, p, slices.Concat(ops, mirror), tombstone)
-	if isDenied(err) && len(mirror) > 0 { // the user may change only this layout; the holder deletes its other key
+	if txn.IsDenied(err) && len(mirror) > 0 { // the user may change only this layout; the holder deletes its other key
 		return t.removeKeys(ctx, p, ops, tombstone)
 	}
 	return held, err
@@ -119,20 +118,20 @@ func (t thirdParty) removePlace(ctx context.Context, p Place, tombstone string) 
 // restore the place.
 func (t thirdParty) removeKeys(ctx context.Context, p Place, deletes []clientv3.Op, tombstone string) (held bool, err error) {
 	commit := func(puts ...clientv3.Op) (held bool, err error) {
-		resp, repeated, err := t.send(coordv1.WithReserve(ctx), transaction{
-			when: []clientv3.Cmp{createdAt(p.Key, p.Revision)},
-			then: slices.Concat(deletes, puts),
+		resp, repeated, err := t.send(coordv1.WithReserve(ctx), txn.Txn{
+			If:   []clientv3.Cmp{txn.CreatedAt(p.Key, p.Revision)},
+			Then: slices.Concat(deletes, puts),
 		})
 		return err == nil && (resp.Succeeded || repeated), err
 	}
-	path, _, attempt, ok := splitKey(p.Key)
+	path, _, attempt, ok := keys.Split(p.Key)
 	if !ok || p.Lease == clientv3.NoLease {
 		return commit()
 	}
 
-	key := path + abandonedDir + attempt
+	key := keys.Tombstone(path, attempt)
 	held, err = commit(clientv3.OpPut(key, tombstone, clientv3.WithLease(p.Lease)))
-	if isDenied(err) {
+	if txn.IsDenied(err) {
 		held, err = commit(clientv3.OpPut(key, tombstone))
 		if held {
 			t.expireLater(ctx, key)

@@ -9,6 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // evict removes a place as it was listed. Unlike Break, it does not read it again.
@@ -119,7 +121,7 @@ func TestEvictDelayed(t *testing.T) {
 // TestEvictKeys checks that evict refuses keys that are not places.
 func TestEvictKeys(t *testing.T) {
 	f := newFixture(t)
-	for _, key := range []string{"", "/coordd/epoch", f.options.Prefix + "/one/limit", newAttemptID(), "/x/" + newAttemptID()} {
+	for _, key := range []string{"", "/coordd/epoch", f.options.Prefix + "/one/limit", keys.NewAttempt(), "/x/" + keys.NewAttempt()} {
 		if err := evict(t.Context(), f.client, Place{Key: key}); err == nil || errors.Is(err, ErrKeyDeleted) {
 			t.Errorf("evict of key %q: %v", key, err)
 		}
@@ -164,7 +166,7 @@ func TestBreakThatNoWatchReports(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		s := openSession(f, dial(f, f.client.Endpoints()[0], deaf), 60)
 		for _, options := range []*MutexOptions{f.options, {BothLayouts: true}} {
-			m := NewMutex(s, newAttemptID(), options)
+			m := NewMutex(s, keys.NewAttempt(), options)
 			hold := f.lock(m)
 			places, err := m.Places(f.Context())
 			if err != nil {

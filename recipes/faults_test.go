@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // txnFault intercepts a client's transactions. send performs the request and fills in the reply.
@@ -57,7 +58,7 @@ func transactionOf(req any) *pb.TxnRequest {
 
 func isEnqueue(req *pb.TxnRequest) bool {
 	for _, op := range req.Success {
-		if strings.Contains(string(op.GetRequestPut().GetKey()), queueDir) {
+		if strings.Contains(string(op.GetRequestPut().GetKey()), keys.QueueDir) {
 			return true
 		}
 	}

@@ -5,6 +5,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // flagKey is a key that is set while it has a value. set does that in two transactions: one creates the key without a
@@ -19,9 +21,9 @@ type flagKey struct {
 // set returns the key with its value: the given one, or that of an earlier caller.
 func (s flagKey) set(ctx context.Context, value string, opts ...clientv3.OpOption) (*mvccpb.KeyValue, error) {
 	for {
-		found, err := s.put(ctx, absent(s.key), "")
+		found, err := s.put(ctx, txn.Absent(s.key), "")
 		if found != nil && len(found.Value) == 0 {
-			found, err = s.put(ctx, unchanged(found), value, opts...)
+			found, err = s.put(ctx, txn.Unchanged(found), value, opts...)
 		}
 		if err != nil || len(found.GetValue()) > 0 {
 			return found, err
@@ -39,7 +41,7 @@ func (s flagKey) put(
 	if err != nil {
 		return nil, err
 	}
-	return keyOf(resp, len(resp.Responses)-1), nil
+	return txn.Key(resp, len(resp.Responses)-1), nil
 }
 
 // clear deletes the key that it finds, with or without a value, and performs the operations in with. A set that is
@@ -49,6 +51,6 @@ func (s flagKey) clear(ctx context.Context, with ...clientv3.Op) error {
 	if err != nil || found == nil {
 		return err
 	}
-	_, err = s.session.applyIf(ctx, unchanged(found), append(with, clientv3.OpDelete(s.key))...)
+	_, err = s.session.applyIf(ctx, txn.Unchanged(found), append(with, clientv3.OpDelete(s.key))...)
 	return err
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // These tests check that a full store and a limit refuse the beginning of work, never its end.
@@ -96,7 +97,7 @@ func TestRunIsRecordedInAFullStore(t *testing.T) {
 func TestHoldsEndInAFullStore(t *testing.T) {
 	onEachOwnStore(t, func(f *fixture) {
 		ctx := f.Context()
-		named := f.lock(NewMutex(f.session, "named", &MutexOptions{Attempt: newAttemptID()}))
+		named := f.lock(NewMutex(f.session, "named", &MutexOptions{Attempt: keys.NewAttempt()}))
 		broken := f.lock(NewMutex(f.session, "broken", &MutexOptions{BothLayouts: true}))
 		released := f.lock(NewMutex(f.session, "released", nil))
 		queue := NewQueue(f.session, "mails", &QueueOptions{RetryDelay: time.Hour})
@@ -119,7 +120,7 @@ func TestHoldsEndInAFullStore(t *testing.T) {
 			}
 		}
 		for _, h := range []*Hold{named, broken, released, done.Hold, givenBack.Hold} {
-			f.empty(h.entry.path, queueDir, holdersDir)
+			f.empty(h.entry.path, keys.QueueDir, keys.HoldersDir)
 		}
 		f.empty("broken", "/")
 		if items, err := queue.Len(ctx); items != 1 || err != nil {
@@ -147,7 +148,7 @@ func TestRunForeverWaitsForSpace(t *testing.T) {
 
 func TestTombstonesAreNotListed(t *testing.T) {
 	f := newFixture(t)
-	m := NewMutex(f.session, "marked", &MutexOptions{Prefix: "/" + newAttemptID(), Attempt: newAttemptID()})
+	m := NewMutex(f.session, "marked", &MutexOptions{Prefix: "/" + keys.NewAttempt(), Attempt: keys.NewAttempt()})
 	f.unlock(f.lock(m))
 	prefix := m.path[:strings.LastIndex(m.path, "/")]
 	f.awaitKeys(prefix+"/", 1)
@@ -256,7 +257,7 @@ func TestFullQueueIsEmptied(t *testing.T) {
 		for range items {
 			f.ack(f.claim(queue))
 		}
-		left, err := f.client.Get(t.Context(), queue.path+itemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
+		left, err := f.client.Get(t.Context(), queue.path+keys.ItemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if items == 0 || err != nil || left.Count != 0 {
 			t.Errorf("with a limit of %s, %v of %d items are left: %v", what, left, items, err)
 		}
@@ -271,7 +272,7 @@ func TestClaimInAFullStoreLeavesItsItem(t *testing.T) {
 	f.put(queue, "mail")
 	f.fill()
 	d := f.claim(queue)
-	item, err := f.client.Get(t.Context(), queue.path+itemsDir+d.Item)
+	item, err := f.client.Get(t.Context(), queue.path+keys.ItemsDir+d.Item)
 	if err != nil || item.Kvs[0].Version != 1 || d.Claims != 1 || string(d.Value) != "mail" {
 		t.Errorf("after claim %d of %q, the item is %v: %v", d.Claims, d.Value, item, err)
 	}
@@ -284,7 +285,7 @@ func TestClaimInAFullStoreLeavesItsItem(t *testing.T) {
 
 // An item that has no space to move still waits for its delay. If there is no space for that either, no lease remains.
 func TestItemThatCannotMove(t *testing.T) {
-	for refusedDir, want := range map[string]error{itemsDir: ErrLocked, claimsDir: nil} {
+	for refusedDir, want := range map[string]error{keys.ItemsDir: ErrLocked, keys.ClaimsDir: nil} {
 		var faults faults
 		f := newFixture(t, faults.option())
 		queue := NewQueue(f.session, "mails", &QueueOptions{Prefix: f.options.Prefix, RetryDelay: time.Hour})

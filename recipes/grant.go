@@ -10,6 +10,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // The first entry in a lock's queue owns the lock, and nothing more is written. Other recipes need a decision: how much
@@ -63,12 +67,12 @@ type grantRequest struct {
 
 func (p *grantRequest) begin() {
 	attempt := p.newAttempt()
-	p.holding = p.entryIn(holdersDir, attempt, p.value)
-	e := p.entryIn(queueDir, attempt, p.value)
+	p.holding = p.entryIn(keys.HoldersDir, attempt, p.value)
+	e := p.entryIn(keys.QueueDir, attempt, p.value)
 	e.relatedKeys = []string{p.holding.key} // another client may grant the request while this one gives it up
 
-	notGranted := absent(p.holding.key).WithPrefix() // nor offered
-	p.waiting = &waiter{entry: e, queue: prefixQueue(p.path + queueDir), when: []clientv3.Cmp{notGranted}}
+	notGranted := txn.Absent(p.holding.key).WithPrefix() // nor offered
+	p.waiting = &waiter{entry: e, queue: prefixQueue(p.path + keys.QueueDir), when: []clientv3.Cmp{notGranted}}
 	p.waiting.puts = []clientv3.Op{p.session.put(e.key, e.value)}
 }
 
@@ -91,7 +95,7 @@ func (p *grantRequest) acquireBy(caller context.Context, obtain func(context.Con
 		return err
 	}
 	p.begin()
-	ctx, stop := join(caller, p.session.ctx)
+	ctx, stop := contexts.Merge(caller, p.session.ctx)
 	defer stop()
 	err := obtain(ctx)
 	if err == nil {
@@ -136,10 +140,10 @@ const maxLosses = 3
 // grantAtOnce gets the grant if no waiter stands in the way and enough is free. Otherwise it returns ErrLocked. A caller
 // that may wait also gets ErrLocked after maxLosses.
 func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
-	mayPass := absent(p.path + queueDir).WithPrefix()
+	mayPass := txn.Absent(p.path + keys.QueueDir).WithPrefix()
 	mayRead := mayPass
 	if p.besideWaiters { // other processes may put a named attempt into the queue, or grant it
-		mayPass, mayRead = absent(p.waiting.key), absent(p.holding.key)
+		mayPass, mayRead = txn.Absent(p.waiting.key), txn.Absent(p.holding.key)
 	}
 
 	var read []*pb.ResponseOp
@@ -193,13 +197,13 @@ func (p *grantRequest) write(ctx context.Context, g *grant, when clientv3.Cmp, o
 	if h.unanswered == 0 { // else an unanswered try may have put the former keys
 		h.relatedKeys = nil
 	}
-	t := transaction{when: append(g.when, when), then: slices.Concat(g.puts, ops, p.holderPuts(h.key)), otherwise: p.granter.reads()}
+	t := txn.Txn{If: append(g.when, when), Then: slices.Concat(g.puts, ops, p.holderPuts(h.key)), Else: p.granter.reads()}
 	if g.extraKey != "" {
 		h.alsoRemove(g.extraKey)
-		t.then = append(t.then, p.holderPuts(g.extraKey)...)
+		t.Then = append(t.Then, p.holderPuts(g.extraKey)...)
 	}
 	last, err := h.create(ctx, t, h.commit)
-	if isDenied(err) && g.ifDenied != nil {
+	if txn.IsDenied(err) && g.ifDenied != nil {
 		return p.write(ctx, g.ifDenied, when, ops...)
 	}
 	if err != nil {
@@ -240,7 +244,7 @@ func (p *grantRequest) enqueue(ctx context.Context) error {
 		return err
 	}
 	p.waiting.notifyWaiting()
-	inQueue, stop := join(ctx, p.waiting.ctx)
+	inQueue, stop := contexts.Merge(ctx, p.waiting.ctx)
 	defer stop()
 	if ahead != nil {
 		err = p.awaitFirst(inQueue, ctx, ahead)

@@ -9,6 +9,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 func TestSemaphoreGrantsNoMoreThanIsLeft(t *testing.T) {
@@ -38,10 +41,10 @@ func TestTryAcquireDoesNotOvertakeAWaiter(t *testing.T) {
 // enqueueIdle puts waiters into the queue of a semaphore that do not take their turn, like ones that are slow.
 func (f *fixture) enqueueIdle(s *Semaphore, weights ...int64) {
 	f.Helper()
-	for some := range slices.Chunk(weights, readsPerTxn) {
+	for some := range slices.Chunk(weights, txn.MaxReads) {
 		var puts []clientv3.Op
 		for _, weight := range some {
-			puts = append(puts, f.session.put(s.path+queueDir+newAttemptID(), Holder{Weight: weight}.String()))
+			puts = append(puts, f.session.put(s.path+keys.QueueDir+keys.NewAttempt(), Holder{Weight: weight}.String()))
 		}
 		if _, err := f.client.Txn(f.Context()).Then(puts...).Commit(); err != nil {
 			f.Fatal(err)
@@ -60,7 +63,7 @@ func TestTryAcquireTakesWhatHoldersAndWaitersLeave(t *testing.T) {
 			f.Errorf("TryAcquire of 5 with 4 left: %v after %d commits, want ErrLocked and none", err, f.commitsSince(at))
 		}
 		f.mustHold(s.TryAcquire(ctx, 4))
-		if commits, waiters := f.commitsSince(at), f.countKeys(s.path+queueDir); commits != 1 || waiters != 2 {
+		if commits, waiters := f.commitsSince(at), f.countKeys(s.path+keys.QueueDir); commits != 1 || waiters != 2 {
 			f.Errorf("the try took %d commits and left %d waiters, want 1 and 2", commits, waiters)
 		}
 	})
@@ -81,7 +84,7 @@ func TestTryAcquireRefusesWaitersThatItHasNotRead(t *testing.T) {
 // isGrant recognises transactions that put a holder's key.
 func isGrant(req *pb.TxnRequest) bool {
 	for _, op := range req.Success {
-		if strings.Contains(string(op.GetRequestPut().GetKey()), holdersDir) {
+		if strings.Contains(string(op.GetRequestPut().GetKey()), keys.HoldersDir) {
 			return true
 		}
 	}
@@ -159,7 +162,7 @@ func TestElectionGrantChecksTheLeader(t *testing.T) {
 // countHolders counts the holders' keys, without the keys below them.
 func countHolders(resp *clientv3.GetResponse) (n int64) {
 	for _, kv := range resp.Kvs {
-		if !strings.HasSuffix(string(kv.Key), aboutSuffix) {
+		if !strings.HasSuffix(string(kv.Key), keys.AboutSuffix) {
 			n++
 		}
 	}
@@ -174,7 +177,7 @@ func TestWaiterDeletedWithTheHolderHasLost(t *testing.T) {
 		f.lock(m)
 		later := f.lockLater(f.Context(), f.mutex(openSession(f.T, f.client, 60), "one"))
 		f.awaitQueue(m, 2)
-		if _, err := f.client.Delete(f.Context(), m.path+queueDir, clientv3.WithPrefix()); err != nil {
+		if _, err := f.client.Delete(f.Context(), m.path+keys.QueueDir, clientv3.WithPrefix()); err != nil {
 			f.Fatal(err)
 		}
 		if o := <-later; !errors.Is(o.err, ErrKeyDeleted) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // By default, a Mutex has a key in etcd's layout if its user may write that key. InPermittedLayout finds that out with a
@@ -94,7 +95,7 @@ func isWrongGuess(err error) bool {
 }
 
 // commitAsFallback is the committer of a waiter that has a deniedKey. It treats a silent member as commit does.
-func (w *waiter) commitAsFallback(ctx context.Context, t transaction) (reply, error) {
+func (w *waiter) commitAsFallback(ctx context.Context, t txn.Txn) (reply, error) {
 	client := w.session.client
 	fallbacks := fallbackKV{service: coordv1.NewFallbacksClient(client.ActiveConnection()), deniedKey: w.deniedKey}
 	return w.commitThrough(ctx, clientv3.NewKVFromKVClient(fallbacks, client), t)

@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // shopLock is a name that credentials from --lock-prefix shop/ permit.
@@ -71,14 +72,14 @@ func (s *shop) withLock(ctx context.Context, work func(*Hold)) error {
 // excludesEtcd takes the lock, and reports whether it had a key in etcd's layout. It must be alone in its queue.
 func (s *shop) excludesEtcd() (excludes bool) {
 	s.Helper()
-	keys := func(prefix string) int64 {
+	count := func(prefix string) int64 {
 		resp, err := s.root.Get(s.Context(), prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
 		testenv.Must(s, err)
 		return resp.Count
 	}
 	testenv.Must(s, s.withLock(s.Context(), func(h *Hold) {
-		excludes = keys(etcdPath(shopLock)) > 0
-		if n := keys(h.entry.path + queueDir); n != 1 {
+		excludes = count(keys.EtcdPath(shopLock)) > 0
+		if n := count(h.entry.path + keys.QueueDir); n != 1 {
 			s.Errorf("the queue has %d keys, want only that of the holder", n)
 		}
 	}))

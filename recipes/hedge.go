@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/recipes/internal/hedging"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Hedge sends a request of your own so that no degraded member stops it. If the client has several endpoints, Hedge calls
@@ -17,7 +18,7 @@ import (
 //
 // The request must be safe to repeat: the store can apply each copy, also after Hedge has returned.
 func Hedge[T any](ctx context.Context, client *clientv3.Client, send func(context.Context) (T, error)) (T, error) {
-	return hedging.Send(ctx, connectionOf(client), endpointsOf(client), hedging.DefaultDelay, send)
+	return txn.Hedge(ctx, client, send)
 }
 
 // HedgeLogins returns a dial option for a client with a password and these endpoints. Such a client logs in when it is
@@ -25,24 +26,8 @@ func Hedge[T any](ctx context.Context, client *clientv3.Client, send func(contex
 // connection have it already.
 func HedgeLogins(endpoints []string) grpc.DialOption { return hedging.Logins(len(endpoints)) }
 
-// connectionOf returns the connection of kv, or nil if that is unknown.
-func connectionOf(kv clientv3.KV) *grpc.ClientConn {
-	if c, ok := kv.(*clientv3.Client); ok {
-		return c.ActiveConnection()
-	}
-	return nil
-}
-
-// endpointsOf returns how many endpoints the requests of kv can reach; 1 if that is unknown.
-func endpointsOf(kv clientv3.KV) int {
-	if c, ok := kv.(*clientv3.Client); ok && c.ActiveConnection() != nil {
-		return len(c.Endpoints())
-	}
-	return 1
-}
-
 // hasSeveralEndpoints reports whether a request that is sent again can reach another member.
-func (s *Session) hasSeveralEndpoints() bool { return !s.attached && endpointsOf(s.client) > 1 }
+func (s *Session) hasSeveralEndpoints() bool { return !s.attached && txn.Endpoints(s.client) > 1 }
 
 // hedgeDelay is the time between two tries of a session's hedged request. At least six fit into requestTimeout.
 func (s *Session) hedgeDelay() time.Duration { return min(s.validity()/20, hedging.MaxDelay) }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // event is one change of one key.
@@ -133,7 +135,7 @@ func TestFIFOOfTenContenders(t *testing.T) {
 		}
 		f.unlock(o.hold)
 	}
-	for _, wrong := range checkVisits(stop(), m.path+queueDir, register) {
+	for _, wrong := range checkVisits(stop(), m.path+keys.QueueDir, register) {
 		t.Error(wrong)
 	}
 }
@@ -170,7 +172,7 @@ func TestMutualExclusionStress(t *testing.T) {
 	}
 	wg.Wait()
 	events := stop()
-	for _, wrong := range checkVisits(events, m.path+queueDir, register) {
+	for _, wrong := range checkVisits(events, m.path+keys.QueueDir, register) {
 		t.Error(wrong)
 	}
 	visits := 0

@@ -14,6 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/slotset"
 )
 
 // ownership is what Hold and Leadership have in common.
@@ -67,7 +69,7 @@ func (o *ownership) Verify(ctx context.Context) error {
 	if err := o.Valid(); err != nil {
 		return err
 	}
-	ctx, stop := join(ctx, o.entry.ctx)
+	ctx, stop := contexts.Merge(ctx, o.entry.ctx)
 	defer stop()
 	if _, err := o.entry.read(ctx); err != nil {
 		return fmt.Errorf("recipes: verify %s: %w", o.entry.path, err)
@@ -79,10 +81,10 @@ func (o *ownership) Verify(ctx context.Context) error {
 type Hold struct {
 	ownership
 	mode    fence.Mode
-	granted int64 // revision of the grant
-	slots   slots // of a semaphore
-	lock    *lock // of a hold that Lock or RLock has returned
-	warning error // for Notify
+	granted int64       // revision of the grant
+	slots   slotset.Set // of a semaphore
+	lock    *lock       // of a hold that Lock or RLock has returned
+	warning error       // for Notify
 	header  *pb.ResponseHeader
 	remove  removeFunc // called by Unlock, by default entry.remove
 
@@ -105,13 +107,13 @@ func newHold(e *entry, mode fence.Mode, granted int64, warning error) *Hold {
 
 // newSlotHold returns the hold of a semaphore, with the slots in e's value. Its token is the token of its lowest slot.
 func newSlotHold(e *entry, warning error) (*Hold, error) {
-	taken, err := slotsOf(e.value)
+	taken, err := slotset.OfHolder(e.value)
 	if err != nil {
 		return nil, fmt.Errorf("holder %s: %w", e.key, err)
 	}
 	h := newHold(e, fence.Exclusive, e.revision, warning)
 	h.slots = taken
-	h.token = h.slotToken(strconv.FormatInt(taken[0].first, 10))
+	h.token = h.slotToken(strconv.FormatInt(taken.Min(), 10))
 	return h, nil
 }
 
@@ -123,11 +125,9 @@ func (h *Hold) Tokens() iter.Seq[fence.Token] {
 			yield(h.token)
 			return
 		}
-		for _, r := range h.slots {
-			for slot := r.first; slot <= r.last; slot++ {
-				if !yield(h.slotToken(strconv.FormatInt(slot, 10))) {
-					return
-				}
+		for slot := range h.slots.All() {
+			if !yield(h.slotToken(strconv.FormatInt(slot, 10))) {
+				return
 			}
 		}
 	}
@@ -177,7 +177,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	if h.released {
 		return h.result
 	}
-	ctx, stop := join(ctx, e.session.ctx)
+	ctx, stop := contexts.Merge(ctx, e.session.ctx)
 	defer stop()
 	var held bool
 	err := e.session.retry(ctx, func(ctx context.Context) (err error) {
@@ -202,7 +202,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 
 // finish releases a hold whose work has returned, even if ctx has ended. lost is why ownership ended before that.
 func (h *Hold) finish(ctx context.Context) (lost, unconfirmed error) {
-	ctx, cancel := closing(ctx)
+	ctx, cancel := contexts.ForRelease(ctx)
 	defer cancel()
 	return h.finishWithin(ctx)
 }

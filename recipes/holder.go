@@ -2,9 +2,10 @@ package recipes
 
 import (
 	"cmp"
-	"encoding/json"
 	"os"
 	"time"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // Holder describes a holder or waiter to operators. The package itself uses Weight, Slots, Item and BothLayouts.
@@ -24,12 +25,12 @@ type Holder struct {
 }
 
 // holder returns the session's owner as the Holder of an attempt that begins now.
-func (s *Session) holder(reason string) Holder {
-	return Holder{Host: s.host, PID: os.Getpid(), Identity: s.options.Identity, Reason: reason, Since: time.Now().UTC()}
+func (s *Session) holder(reason string) keys.Holder {
+	return keys.Holder{Host: s.host, PID: os.Getpid(), Identity: s.options.Identity, Reason: reason, Since: time.Now().UTC()}
 }
 
 // holder returns the Holder of an acquisition that begins now.
-func (o *object) holder() Holder {
+func (o *object) holder() keys.Holder {
 	who := o.session.holder(o.reason)
 	if o.call != nil {
 		who.Identity = cmp.Or(o.call.identity, who.Identity)
@@ -38,13 +39,4 @@ func (o *object) holder() Holder {
 }
 
 // String returns h as one line of JSON.
-func (h Holder) String() string { return toJSON(h) }
-
-// toJSON returns a value of this package, which always marshals, as one line of JSON.
-func toJSON(v any) string {
-	text, err := json.Marshal(v)
-	if err != nil {
-		panic("recipes: it does not marshal: " + err.Error())
-	}
-	return string(text)
-}
+func (h Holder) String() string { return keys.JSON(h) }

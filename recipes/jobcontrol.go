@@ -12,6 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/retry"
 	"github.com/coordd/coordd/recipes/schedule"
 )
@@ -23,7 +25,7 @@ var (
 	ErrCancelled = errors.New("the run was cancelled")
 )
 
-// justBefore returns the value of ranKey that opens a due time again, in all releases, and keeps the earlier times settled.
+// justBefore returns the value of keys.Ran that opens a due time again, in all releases, and keeps the earlier times settled.
 func justBefore(due time.Time) time.Time { return due.Add(-time.Nanosecond) }
 
 // isReopened reports whether RetryJob has set the time of the last run.
@@ -34,7 +36,7 @@ func (h jobHistory) isReopened(last time.Time) bool {
 // RetryJob opens the due time of a job's last scheduled run again, and returns that time. The next start on any host runs the job.
 // The error is ErrNoRun if that run has succeeded, ErrLocked while it lasts, and ErrNoJob for an unknown name.
 func RetryJob(ctx context.Context, kv clientv3.KV, name string) (due time.Time, err error) {
-	var settledAt int64 // the revision of ranKey that the first try has seen
+	var settledAt int64 // the revision of keys.Ran that the first try has seen
 	err = updateJob(ctx, kv, name, func(j *storedJob) ([]clientv3.Op, error) {
 		run := j.history.newest()
 		switch {
@@ -52,7 +54,7 @@ func RetryJob(ctx context.Context, kv clientv3.KV, name string) (due time.Time, 
 		if due.After(j.record.last) { // it is open already
 			return nil, nil
 		}
-		return append(settleUpTo(j.path, justBefore(due)), j.putHistory(j.history), clientv3.OpDelete(j.path+cancelledKey)), nil
+		return append(settleUpTo(j.path, justBefore(due)), j.putHistory(j.history), clientv3.OpDelete(j.path+keys.Cancelled)), nil
 	})
 	return due, err
 }
@@ -122,8 +124,8 @@ func (j *storedJob) cancel(run JobRun) []clientv3.Op {
 			h.First = h.firstAfter(run.Due)
 		}
 	}
-	ops := []clientv3.Op{clientv3.OpPut(j.path+cancelledKey, timeText(run.Due)), j.putHistory(h)}
-	if len(j.extras) > 0 { // their results may rest on the former value of cancelledKey
+	ops := []clientv3.Op{clientv3.OpPut(j.path+keys.Cancelled, timeText(run.Due)), j.putHistory(h)}
+	if len(j.extras) > 0 { // their results may rest on the former value of keys.Cancelled
 		ops = append(ops, j.putExtras(j.extras))
 	}
 	if !run.Manual && run.Due.After(j.record.last) {
@@ -151,7 +153,7 @@ func (h *Hold) runCancellably(ctx context.Context, due time.Time, f func(context
 	defer watching.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	held, stop := join(ctx, e.ctx)
+	held, stop := contexts.Merge(ctx, e.ctx)
 	defer stop()
 	watching.Go(func() {
 		if e.awaitCancellation(held, due) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // extraRun is a run by hand or a refusal. Neither belongs to a due time. They have their own key, because earlier releases would
@@ -19,7 +21,7 @@ type extraRun struct {
 	After   time.Time `json:"after,omitzero"`    // the stamp of the scheduled run before it; the hosts' clocks give no order
 }
 
-// extraRuns is the value of extraKey, the newest first.
+// extraRuns is the value of keys.Extra, the newest first.
 type extraRuns []extraRun
 
 const maxExtraRuns = maxRuns / 2
@@ -119,7 +121,7 @@ func (h *Hold) RunManually(ctx context.Context, f func(context.Context) error) e
 
 // isJob reports whether the store confirms that the lock has the record of a job that ListJobs shows.
 func (e *entry) isJob(ctx context.Context) bool {
-	if path, _ := pathOf(DefaultLockPrefix, e.name()); path != e.path {
+	if path, _ := keys.Path(DefaultLockPrefix, e.name()); path != e.path {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, manualTimeout)

@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
@@ -73,7 +74,7 @@ type JobRun struct {
 // maxRuns is how many runs of a job are kept.
 const maxRuns = 10
 
-// jobHistory is the value of historyKey. It is written in the transactions that begin and record a run.
+// jobHistory is the value of keys.History. It is written in the transactions that begin and record a run.
 type jobHistory struct {
 	Schedule string   `json:"schedule,omitempty"` // of the last run that had one, or of ExpectJob
 	Attempt  string   `json:"attempt,omitempty"`  // that held the lock for Runs[0]
@@ -84,7 +85,7 @@ type jobHistory struct {
 }
 
 func (e *entry) putHistory(h jobHistory) clientv3.Op {
-	return clientv3.OpPut(e.path+historyKey, toJSON(h))
+	return clientv3.OpPut(e.path+keys.History, keys.JSON(h))
 }
 
 // newest returns the zero JobRun if there is no run.

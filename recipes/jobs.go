@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
@@ -106,12 +108,12 @@ func ReadJob(ctx context.Context, kv clientv3.KV, name string) (Job, error) {
 // ExpectJob stores the schedule of a job that has never run, so that it is overdue if it misses its first due time after now. It
 // changes nothing if anything is stored about the job.
 func ExpectJob(ctx context.Context, kv clientv3.KV, name string, s *schedule.Schedule, now time.Time) error {
-	path, err := pathOf(DefaultLockPrefix, name)
+	path, err := keys.Path(DefaultLockPrefix, name)
 	if err != nil {
 		return err
 	}
-	put := clientv3.OpPut(path+historyKey, toJSON(jobHistory{Schedule: s.String(), First: s.Next(now).UTC()}))
-	if _, err := kv.Txn(ctx).If(absent(path + ranKey).WithPrefix()).Then(put).Commit(); err != nil {
+	put := clientv3.OpPut(path+keys.History, keys.JSON(jobHistory{Schedule: s.String(), First: s.Next(now).UTC()}))
+	if _, err := kv.Txn(ctx).If(txn.Absent(path + keys.Ran).WithPrefix()).Then(put).Commit(); err != nil {
 		return fmt.Errorf("recipes: expect the job %q: %w", name, err)
 	}
 	return nil
@@ -120,12 +122,12 @@ func ExpectJob(ctx context.Context, kv clientv3.KV, name string, s *schedule.Sch
 // ForgetJob deletes all that is stored about a job, so its next caller runs it for any time. The error is ErrLocked while
 // somebody holds the job's lock or waits for it, and ErrNoJob if nothing is stored.
 func ForgetJob(ctx context.Context, kv clientv3.KV, name string) error {
-	path, err := pathOf(DefaultLockPrefix, name)
+	path, err := keys.Path(DefaultLockPrefix, name)
 	if err != nil {
 		return err
 	}
 	// It is sent once: a late copy could delete the record of the next run.
-	resp, err := kv.Txn(ctx).If(absent(path + queueDir).WithPrefix()).Then(deletePrefixes(path + ranKey)...).Commit()
+	resp, err := kv.Txn(ctx).If(txn.Absent(path + keys.QueueDir).WithPrefix()).Then(txn.DeletePrefixes(path + keys.Ran)...).Commit()
 	switch {
 	case err != nil:
 		return fmt.Errorf("recipes: forget the job %q: %w", name, err)
@@ -139,17 +141,17 @@ func ForgetJob(ctx context.Context, kv clientv3.KV, name string) error {
 
 // jobsOf finds the jobs in keys below DefaultLockPrefix.
 func jobsOf(kvs []*mvccpb.KeyValue) []Job {
-	keys := indexByKey(kvs)
+	byKey := indexByKey(kvs)
 	paths := map[string]bool{}
 	for _, kv := range kvs {
 		escaped, below, _ := strings.Cut(string(kv.Key[len(DefaultLockPrefix)+1:]), "/")
-		if strings.HasPrefix("/"+below, ranKey) {
+		if strings.HasPrefix("/"+below, keys.Ran) {
 			paths[DefaultLockPrefix+"/"+escaped] = true
 		}
 	}
 	jobs := []Job{}
 	for path := range paths {
-		jobs = append(jobs, newStoredJob(path, keys).job())
+		jobs = append(jobs, newStoredJob(path, byKey).job())
 	}
 	slices.SortFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Name, b.Name) })
 	return jobs

@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
@@ -19,7 +20,7 @@ type nightly struct {
 	name string
 }
 
-func newNightly(f *fixture) nightly { return nightly{f, "nightly " + newAttemptID()} }
+func newNightly(f *fixture) nightly { return nightly{f, "nightly " + keys.NewAttempt()} }
 
 func night(day int) time.Time { return time.Date(2020, 1, day, 0, 0, 0, 0, time.UTC) }
 
@@ -77,7 +78,7 @@ func TestHistoryShowsHowRunsEnd(t *testing.T) {
 		if !job.Failed() {
 			f.Error("a lost run hides the failure before it")
 		}
-		if stored, err := f.session.get(f.Context(), job.Path+historyKey); err != nil || strings.Contains(string(stored.Value), "hunter2") {
+		if stored, err := f.session.get(f.Context(), job.Path+keys.History); err != nil || strings.Contains(string(stored.Value), "hunter2") {
 			f.Errorf("the history is %s, want it without the error's text: %v", stored, err)
 		}
 		j.succeed(2)
@@ -98,7 +99,7 @@ func TestHistoryIsBounded(t *testing.T) {
 // An earlier release records a run with these two operations. Its runs appear, and the others stay.
 func TestHistoryBesideAnEarlierRelease(t *testing.T) {
 	j := newNightly(newFixture(t))
-	path, _ := pathOf(DefaultLockPrefix, j.name)
+	path, _ := keys.Path(DefaultLockPrefix, j.name)
 	runReleased := func(day int) {
 		record := []clientv3.Op{clientv3.OpDelete(path+"/ran/", clientv3.WithPrefix()), clientv3.OpPut(path+"/ran", timeText(night(day)))}
 		if _, err := j.client.Txn(t.Context()).Then(record...).Commit(); err != nil {
@@ -117,7 +118,7 @@ func TestHistoryBesideAnEarlierRelease(t *testing.T) {
 func TestDamagedHistoryDoesNotStopAJob(t *testing.T) {
 	j := newNightly(newFixture(t))
 	j.succeed(1)
-	if _, err := j.client.Put(t.Context(), j.shows("1 succeeded; next 2").Path+historyKey, `{"runs": 5`); err != nil {
+	if _, err := j.client.Put(t.Context(), j.shows("1 succeeded; next 2").Path+keys.History, `{"runs": 5`); err != nil {
 		t.Fatal(err)
 	}
 	j.succeed(2)

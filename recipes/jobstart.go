@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/retry"
 	"github.com/coordd/coordd/recipes/schedule"
 )
@@ -82,12 +83,12 @@ func (l *lock) awaitLaterStart(ctx context.Context, staleAt time.Time) error {
 func (l *lock) checkLatestStart(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, staleReadTimeout)
 	defer cancel()
-	resp, err := l.session.read(ctx, clientv3.OpGet(l.path+writersDir, clientv3.WithPrefix()))
+	resp, err := l.session.read(ctx, clientv3.OpGet(l.path+keys.WritersDir, clientv3.WithPrefix()))
 	if err != nil {
 		return fmt.Errorf("recipes: read the queue of %s: %w", l.path, err)
 	}
 	for _, kv := range resp.Responses[0].GetResponseRange().GetKvs() {
-		if parseEntryValue(string(kv.Value)).Due.After(l.due) {
+		if keys.ParseEntryValue(string(kv.Value)).Due.After(l.due) {
 			return ErrSuperseded
 		}
 	}

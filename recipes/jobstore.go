@@ -6,6 +6,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // storedJob is all that the store has about a job, at one revision.
@@ -37,12 +40,12 @@ func newStoredJob(path string, keys map[string]*mvccpb.KeyValue) *storedJob {
 
 // keyOfAttempt returns the key of an attempt in the lock's queue, or nil.
 func (j *storedJob) keyOfAttempt(attempt string) *mvccpb.KeyValue {
-	return j.keys[j.path+writersDir+attempt]
+	return j.keys[j.path+keys.WritersDir+attempt]
 }
 
 func (j *storedJob) job() Job {
 	return Job{
-		Name:         lockName(j.path),
+		Name:         keys.Name(j.path),
 		Path:         j.path,
 		Schedule:     j.history.Schedule,
 		Next:         j.history.next(j.record.last),
@@ -52,19 +55,19 @@ func (j *storedJob) job() Job {
 }
 
 func (j *storedJob) putHistory(h jobHistory) clientv3.Op {
-	return clientv3.OpPut(j.path+historyKey, toJSON(h))
+	return clientv3.OpPut(j.path+keys.History, keys.JSON(h))
 }
 
 func (j *storedJob) putExtras(extras extraRuns) clientv3.Op {
-	return clientv3.OpPut(j.path+extraKey, toJSON(extras))
+	return clientv3.OpPut(j.path+keys.Extra, keys.JSON(extras))
 }
 
 func readStoredJob(ctx context.Context, kv clientv3.KV, name string) (*storedJob, error) {
-	path, err := pathOf(DefaultLockPrefix, name)
+	path, err := keys.Path(DefaultLockPrefix, name)
 	if err != nil {
 		return nil, err
 	}
-	kvs, _, err := readPrefixes(ctx, newHedgedReads(kv), []string{path + "/"})
+	kvs, _, err := readPrefixes(ctx, txn.NewReads(kv), []string{path + "/"})
 	if err != nil {
 		return nil, fmt.Errorf("recipes: read the job %q: %w", name, err)
 	}
@@ -83,11 +86,11 @@ func updateJob(ctx context.Context, kv clientv3.KV, name string, change func(*st
 		if err != nil || len(ops) == 0 {
 			return err
 		}
-		update := transaction{then: ops}
+		update := txn.Txn{Then: ops}
 		for _, key := range recordKeys(j.path) {
-			update.when = append(update.when, modifiedAt(key, j.keys[key].GetModRevision()))
+			update.If = append(update.If, txn.ModifiedAt(key, j.keys[key].GetModRevision()))
 		}
-		resp, _, err := sendHedged(kv)(ctx, update)
+		resp, _, err := txn.Hedged(kv)(ctx, update)
 		if err != nil {
 			return fmt.Errorf("recipes: update the job %q: %w", name, err)
 		}

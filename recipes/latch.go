@@ -11,12 +11,14 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Bounds and defaults of latches.
 const (
 	DefaultLatchPrefix = reserved.Latches
-	MaxLatchCount      = 10_000
+	MaxLatchCount      = keys.MaxCount // 10,000
 )
 
 // LatchOptions are a latch's options; a zero field means its default.
@@ -45,15 +47,9 @@ func NewLatch(s *Session, name string, o *LatchOptions) *Latch {
 	return &Latch{newObject(s, "latch", options.Prefix, name, "", options.Validate())}
 }
 
-// The keys of a latch, behind its path.
-const (
-	countKey = "/count"
-	doneDir  = "/d/"
-)
+func (l *Latch) flagKey() flagKey { return flagKey{l.session, l.path + keys.Count} }
 
-func (l *Latch) flagKey() flagKey { return flagKey{l.session, l.path + countKey} }
-
-func (l *Latch) done() string { return l.path + doneDir }
+func (l *Latch) done() string { return l.path + keys.DoneDir }
 
 // Set creates the latch with a count of 1 to MaxLatchCount, in two commits. It changes nothing if the latch already has
 // that count, so every participant may call it first. It returns ErrLatchCount if the latch has another count.
@@ -76,7 +72,7 @@ func (l *Latch) Set(ctx context.Context, count int) error {
 // After any other error the operation may or may not be counted: call CountDown again.
 func (l *Latch) CountDown(ctx context.Context, operationID string) error {
 	return l.do(ctx, "count down", func(ctx context.Context) error {
-		key, err := pathOf(l.path+"/d", operationID)
+		key, err := keys.Path(l.path+"/d", operationID)
 		if err != nil {
 			return fmt.Errorf("operation id: %w", err)
 		}
@@ -85,9 +81,9 @@ func (l *Latch) CountDown(ctx context.Context, operationID string) error {
 			return err
 		}
 		resp, err := l.session.transact(coordv1.WithReserve(ctx),
-			[]clientv3.Cmp{unchanged(now.count), absent(key)},
+			[]clientv3.Cmp{txn.Unchanged(now.count), txn.Absent(key)},
 			[]clientv3.Op{clientv3.OpPut(key, "")}, []clientv3.Op{clientv3.OpGet(key, clientv3.WithKeysOnly())})
-		if err == nil && !resp.Succeeded && keyOf(resp, 0) == nil {
+		if err == nil && !resp.Succeeded && txn.Key(resp, 0) == nil {
 			return ErrNoLatch // the latch was deleted, with all that earlier tries counted
 		}
 		return err
@@ -145,13 +141,13 @@ func (l *Latch) read(ctx context.Context, along ...clientv3.Op) (now latchState,
 	if err != nil {
 		return now, err
 	}
-	now.revision, now.count = resp.Header.Revision, keyOf(resp, 0)
+	now.revision, now.count = resp.Header.Revision, txn.Key(resp, 0)
 	count, err := parseLatchCount(now.count)
 	if err != nil {
 		return now, err
 	}
 	now.remaining = max(0, count-int(resp.Responses[1].GetResponseRange().Count))
-	now.found = keyOf(resp, 2)
+	now.found = txn.Key(resp, 2)
 	return now, nil
 }
 
@@ -160,11 +156,7 @@ func parseLatchCount(kv *mvccpb.KeyValue) (int, error) {
 	if len(kv.GetValue()) == 0 {
 		return 0, ErrNoLatch
 	}
-	count, err := strconv.Atoi(string(kv.Value))
-	if err != nil || count < 1 || count > MaxLatchCount {
-		return 0, fmt.Errorf("value of %s: %.40q is no number from 1 to %d", kv.Key, kv.Value, MaxLatchCount)
-	}
-	return count, nil
+	return keys.ParseCount(kv)
 }
 
 // apply applies changes to the state.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 func TestDefaultMutexWaitsForEtcdsLibrary(t *testing.T) {
@@ -40,7 +41,7 @@ func TestLockerLeavesOutEtcdsKey(t *testing.T) {
 	name := f.ownName()
 	for locker, want := range map[Locker]int{{}: 1, {NoEtcdKey: true}: 0} {
 		count := func(context.Context, fence.Token) error {
-			if keys := f.countKeys(etcdPath(name)); keys != want {
+			if keys := f.countKeys(keys.EtcdPath(name)); keys != want {
 				t.Errorf("%+v has %d keys below its name, want %d", locker, keys, want)
 			}
 			return nil
@@ -84,7 +85,7 @@ func TestDefaultMutexWithoutThePermissionForEtcdsKey(t *testing.T) {
 		s.onNextEnqueue(func(context.Context, *pb.TxnRequest, func(context.Context) error) error {
 			return rpctypes.ErrGRPCTimeout
 		})
-		f.unlock(f.lock(NewMutex(session, shopLock, &MutexOptions{Attempt: newAttemptID()})))
+		f.unlock(f.lock(NewMutex(session, shopLock, &MutexOptions{Attempt: keys.NewAttempt()})))
 	})
 }
 
@@ -93,7 +94,7 @@ func TestAttemptContinuesInItsLayout(t *testing.T) {
 	f := newFixture(t)
 	ctx, name := f.Context(), f.ownName()
 	for _, beganWithout := range []bool{false, true} {
-		attempt := newAttemptID()
+		attempt := keys.NewAttempt()
 		began := f.lock(NewMutex(f.session, name, &MutexOptions{Attempt: attempt, NoEtcdKey: beganWithout}))
 		next := NewMutex(f.session, name, &MutexOptions{NoEtcdKey: true})
 		waiting := f.lockLater(ctx, next)
@@ -117,7 +118,7 @@ func TestAttemptContinuesInItsLayout(t *testing.T) {
 func TestAttemptEndsIfItsCallerGivesUpTheSearch(t *testing.T) {
 	var faults faults
 	f := newFixture(t, faults.option())
-	m := NewMutex(f.session, f.ownName(), &MutexOptions{Attempt: newAttemptID()})
+	m := NewMutex(f.session, f.ownName(), &MutexOptions{Attempt: keys.NewAttempt()})
 	began := f.lock(m)
 
 	ctx, giveUp := context.WithCancel(context.WithValue(t.Context(), callers{}, true))

@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -49,7 +51,7 @@ func (e *Election) readLeader(ctx context.Context, what string) (leaderView, err
 		if err != nil {
 			return leaderView{}, err
 		}
-		return leaderView{LeaderState: LeaderState{KV: keyOf(resp, 0), Header: resp.Header}}, nil
+		return leaderView{LeaderState: LeaderState{KV: txn.Key(resp, 0), Header: resp.Header}}, nil
 	}
 
 	resp, err := e.query(ctx, what, clientv3.OpGet(e.leaders, clientv3.WithPrefix()))
@@ -67,7 +69,7 @@ func (e *Election) readLeader(ctx context.Context, what string) (leaderView, err
 	}
 
 	either, err := e.readEitherLeader(ctx, what)
-	if isDenied(err) {
+	if txn.IsDenied(err) {
 		return own, nil
 	}
 	return either, err
@@ -76,17 +78,17 @@ func (e *Election) readLeader(ctx context.Context, what string) (leaderView, err
 // winner is the candidate that has the grant of an election. kv is nil if there is none.
 type winner struct {
 	kv    *mvccpb.KeyValue
-	about entryValue
+	about keys.EntryValue
 }
 
 // winnerIn finds the winner in a reply that begins with the holders' keys.
 func winnerIn(resp *clientv3.TxnResponse) (w winner) {
 	for _, kv := range resp.Responses[0].GetResponseRange().GetKvs() {
-		switch _, _, _, suffix, _ := parseKey(string(kv.Key)); suffix {
+		switch _, _, _, suffix, _ := keys.Parse(string(kv.Key)); suffix {
 		case "":
 			w.kv = kv
-		case aboutSuffix:
-			w.about = parseEntryValue(string(kv.Value))
+		case keys.AboutSuffix:
+			w.about = keys.ParseEntryValue(string(kv.Value))
 		}
 	}
 	return w
@@ -97,7 +99,7 @@ func (w winner) leads() bool { return w.kv != nil && !w.about.Pending && !w.abou
 
 // readEitherLeader reads the leader of an election in both layouts.
 func (e *Election) readEitherLeader(ctx context.Context, what string) (leaderView, error) {
-	path := etcdPath(e.name())
+	path := keys.EtcdPath(e.name())
 	resp, err := e.query(ctx, what, clientv3.OpGet(e.leaders, clientv3.WithPrefix()), clientv3.OpGet(path, clientv3.WithFirstCreate()...))
 	if err != nil {
 		return leaderView{}, err
@@ -111,18 +113,18 @@ func (e *Election) readEitherLeader(ctx context.Context, what string) (leaderVie
 	}
 
 	// etcd's candidates wait for every older key. A winner with BothLayouts waits only for contenders.
-	first := keyOf(resp, 1)
-	isBehindData := first != nil && !isContender(path, first)
+	first := txn.Key(resp, 1)
+	isBehindData := first != nil && !keys.IsContender(path, first)
 	if isBehindData && winner.about.BothLayouts {
 		if first, err = readOldestContender(ctx, e.session.read, path, resp.Header.Revision); err != nil {
 			return leaderView{}, fmt.Errorf("recipes: %s %s: %w", what, path, err)
 		}
 	}
-	if first == nil || !isContender(path, first) {
+	if first == nil || !keys.IsContender(path, first) {
 		return now, nil
 	}
 
-	_, _, attempt, _ := splitEtcdKey(string(first.Key))
+	_, _, attempt, _ := keys.SplitEtcd(string(first.Key))
 	isOfWinner := string(winner.kv.GetKey()) == e.leaders+attempt
 	switch {
 	case isBehindData && !isOfWinner: // it waits for the data, or is left of a leader that is resigning
@@ -137,7 +139,7 @@ func (e *Election) readEitherLeader(ctx context.Context, what string) (leaderVie
 }
 
 // readOldestContender returns the oldest contender below path as of a revision, or nil.
-func readOldestContender(ctx context.Context, read reader, path string, at int64) (oldest *mvccpb.KeyValue, err error) {
+func readOldestContender(ctx context.Context, read txn.Reader, path string, at int64) (oldest *mvccpb.KeyValue, err error) {
 	contenders, err := readAllContenders(ctx, read, path, at)
 	for _, kv := range contenders {
 		if oldest == nil || kv.CreateRevision < oldest.CreateRevision {
@@ -204,11 +206,11 @@ func (e *Election) untilOtherLayoutChanges(ctx context.Context, now leaderView) 
 
 	other := e.leaders
 	if now.KV == nil {
-		other = etcdPath(e.name())
+		other = keys.EtcdPath(e.name())
 	}
 	mayBringLeader := func(event *clientv3.Event) bool {
 		isNewCandidate := event.IsCreate() && event.Kv.Lease != 0
-		return isNewCandidate || event.Type == mvccpb.Event_DELETE || isContender(other, event.Kv)
+		return isNewCandidate || event.Type == mvccpb.Event_DELETE || keys.IsContender(other, event.Kv)
 	}
 
 	ctx, cancel := context.WithCancel(ctx)

@@ -10,6 +10,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Leadership is one term of a leader. It is safe for concurrent use.
@@ -45,7 +48,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	if err := errors.Join(l.Valid(), e.session.checkValue(value)); err != nil {
 		return err
 	}
-	ctx, stop := join(ctx, e.ctx)
+	ctx, stop := contexts.Merge(ctx, e.ctx)
 	defer stop()
 	if err := l.proclaim(ctx, value); err != nil {
 		return fmt.Errorf("recipes: proclaim in %s: %w", e.path, err)
@@ -78,7 +81,7 @@ func (l *Leadership) proclaim(ctx context.Context, value string) error {
 		for {
 			conditions := []clientv3.Cmp{e.guard()}
 			if !e.session.attached {
-				conditions = append(conditions, modifiedAt(e.key, cmp.Or(l.modified, e.revision)))
+				conditions = append(conditions, txn.ModifiedAt(e.key, cmp.Or(l.modified, e.revision)))
 			}
 			resp, err := e.session.client.Txn(ctx).If(conditions...).Then(clientv3.OpPut(e.key, value, keep)).
 				Else(clientv3.OpGet(e.key, clientv3.WithKeysOnly())).Commit()
@@ -90,7 +93,7 @@ func (l *Leadership) proclaim(ctx context.Context, value string) error {
 				l.modified = resp.Header.Revision
 				return nil
 			}
-			found := keyOf(resp, 0)
+			found := txn.Key(resp, 0)
 			if found == nil || found.CreateRevision != e.revision {
 				return e.lost()
 			}
@@ -105,9 +108,9 @@ func (l *Leadership) proclaim(ctx context.Context, value string) error {
 	}
 
 	// etcd's observers read the leader key. One request might be too small for two copies of the value.
-	exists := clientv3.Compare(clientv3.CreateRevision(e.mirror), ">", 0)
-	_, err = e.session.applyHedged(ctx, []clientv3.Cmp{modifiedAt(e.key, l.modified), exists}, clientv3.OpPut(e.mirror, value, keep))
-	if isDenied(err) { // a resumed leadership of this user has no such key
+	exists := txn.Exists(e.mirror)
+	_, err = e.session.applyHedged(ctx, []clientv3.Cmp{txn.ModifiedAt(e.key, l.modified), exists}, clientv3.OpPut(e.mirror, value, keep))
+	if txn.IsDenied(err) { // a resumed leadership of this user has no such key
 		return nil
 	}
 	return err

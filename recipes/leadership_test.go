@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // election returns an election in the layout of recipes. election_test.go tests etcd's layout.
@@ -15,7 +17,7 @@ func (f *fixture) election(s *Session) *Election {
 // awaitStanding returns the candidates once there are n, in the order of the queue.
 func (f *fixture) awaitStanding(e *Election, n int) (waiting []Place) {
 	f.Helper()
-	f.awaitKeys(e.path+queueDir, 2*n) // a candidate has two keys
+	f.awaitKeys(e.path+keys.QueueDir, 2*n) // a candidate has two keys
 	places, err := e.Places(f.Context())
 	if err != nil {
 		f.Fatal(err)

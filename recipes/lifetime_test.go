@@ -9,12 +9,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 func TestResumedSessionKeepsItsHold(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		ctx := f.Context()
-		attempt := newAttemptID()
+		attempt := keys.NewAttempt()
 		options := &MutexOptions{Prefix: f.options.Prefix, Attempt: attempt}
 		first := openSession(f.T, f.client, 60)
 		before := f.mustHold(NewMutex(first, "one", options).Lock(ctx))
@@ -49,7 +50,7 @@ func TestResumedSemaphoreAndElection(t *testing.T) {
 	e := func(session *Session, attempt string) *Election {
 		return NewElection(session, "one", &ElectionOptions{Prefix: f.options.Prefix, Attempt: attempt})
 	}
-	held, waits, leads := newAttemptID(), newAttemptID(), newAttemptID()
+	held, waits, leads := keys.NewAttempt(), keys.NewAttempt(), keys.NewAttempt()
 	before := f.mustHold(s(first, held).Acquire(t.Context(), 2))
 	leader := f.campaign(e(first, leads), "a")
 	waiting := f.later(acquire(s(first, waits), 2))

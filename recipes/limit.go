@@ -3,16 +3,18 @@ package recipes
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // A limit that SetLimit has stored is a decision for all callers. One that the first use has stored is only what that
-// caller asked for, so a later caller with a lower limit keeps to its own. The first grant creates both limitKey and
-// grantsKey, so their revisions tell the two cases apart.
+// caller asked for, so a later caller with a lower limit keeps to its own. The first grant creates both keys.Limit and
+// keys.Grants, so their revisions tell the two cases apart.
 
 // limits are a semaphore's limits as one caller sees them.
 type limits struct {
@@ -45,12 +47,12 @@ func (s *Semaphore) EffectiveLimit(ctx context.Context) (int64, error) {
 
 // limitReads returns the reads for limitsIn.
 func (s *Semaphore) limitReads() []clientv3.Op {
-	return []clientv3.Op{clientv3.OpGet(s.path + limitKey), clientv3.OpGet(s.path + grantsKey)}
+	return []clientv3.Op{clientv3.OpGet(s.path + keys.Limit), clientv3.OpGet(s.path + keys.Grants)}
 }
 
 // limitsIn returns the limits, or ErrNoLimit. read begins with the answers to limitReads.
 func (s *Semaphore) limitsIn(read []*pb.ResponseOp) (limits, error) {
-	key, grants := firstOf(read), firstOf(read[1:])
+	key, grants := txn.First(read), txn.First(read[1:])
 	stored, err := parseLimit(key)
 	if err != nil {
 		return limits{}, err
@@ -63,13 +65,10 @@ func (s *Semaphore) limitsIn(read []*pb.ResponseOp) (limits, error) {
 	return limits{stored: stored, effective: stored}, nil
 }
 
+// parseLimit returns the limit in a semaphore's key, which may be nil.
 func parseLimit(kv *mvccpb.KeyValue) (int64, error) {
 	if kv == nil {
 		return 0, ErrNoLimit
 	}
-	limit, err := strconv.ParseInt(string(kv.Value), 10, 64)
-	if err != nil || limit < 0 || limit > MaxLimit {
-		return 0, fmt.Errorf("recipes: semaphore limit %q in %s is no number from 0 to %d", kv.Value, kv.Key, MaxLimit)
-	}
-	return limit, nil
+	return keys.ParseLimit(kv)
 }

@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Listing lists the holders and waiters of one name.
@@ -57,20 +59,20 @@ type KindListing struct {
 
 // Covers reports whether the keys of a name were read. If not, the name may have holders that are not listed.
 func (l KindListing) Covers(name string) bool {
-	keys := l.Kind.Prefix + "/" + escape(name) + "/"
+	keys := l.Kind.Prefix + "/" + keys.Escape(name) + "/"
 	return slices.ContainsFunc(l.Prefixes, func(prefix string) bool { return strings.HasPrefix(keys, prefix) })
 }
 
 // lister reads the keys for one list.
 type lister struct {
-	kv          *hedgedReads
+	kv          *txn.Reads
 	names       []string                             // to list; none means all
 	permissions func() ([]*authpb.Permission, error) // of the user; read once, after the first refusal
 	prefixes    map[string][]string                  // that keysBelow has read, by the prefix of their kind
 }
 
 func newLister(ctx context.Context, kv clientv3.KV) *lister {
-	r := &lister{kv: newHedgedReads(kv), prefixes: map[string][]string{}}
+	r := &lister{kv: txn.NewReads(kv), prefixes: map[string][]string{}}
 	r.permissions = sync.OnceValues(func() ([]*authpb.Permission, error) { return ownPermissions(ctx, r.kv) })
 	return r
 }
@@ -165,7 +167,7 @@ func confirmed(ctx context.Context, kv clientv3.KV, all []Listing, at int64) ([]
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(parallelReads)
 	for _, l := range all {
-		reads.Go(func() error { return confirmHolders(ctx, newHedgedReads(kv).read, l.Name, l.Places, at) })
+		reads.Go(func() error { return confirmHolders(ctx, txn.NewReads(kv).Read, l.Name, l.Places, at) })
 	}
 	if err := reads.Wait(); err != nil {
 		return nil, fmt.Errorf("recipes: list the keys that locks wait for: %w", err)
@@ -204,7 +206,7 @@ func (r *lister) wantedParts(prefix string, parts []string) (wanted []string) {
 	}
 	for _, name := range r.names {
 		if (KindListing{Kind: Kind{Prefix: prefix}, Prefixes: parts}).Covers(name) {
-			wanted = append(wanted, prefix+"/"+escape(name)+"/")
+			wanted = append(wanted, prefix+"/"+keys.Escape(name)+"/")
 		}
 	}
 	slices.Sort(wanted)
@@ -268,15 +270,15 @@ func listings(prefix string, kvs []*mvccpb.KeyValue, inEtcd map[string][]*mvccpb
 	byPath := map[string][]*mvccpb.KeyValue{}
 	for _, kv := range kvs {
 		escaped, below, isName := strings.Cut(string(kv.Key[len(prefix)+1:]), "/")
-		if !isName || strings.HasPrefix("/"+below, ranKey) {
+		if !isName || strings.HasPrefix("/"+below, keys.Ran) {
 			continue // another program's key, or a lock that nobody holds or waits for
 		}
 		path := prefix + "/" + escaped
 		if byPath[path] == nil {
-			all = append(all, Listing{Name: nameOf(escaped), Path: path})
+			all = append(all, Listing{Name: keys.Unescape(escaped), Path: path})
 		}
 		byPath[path] = append(byPath[path], kv)
-		if "/"+below != limitKey {
+		if "/"+below != keys.Limit {
 			continue
 		}
 		if limit, err := parseLimit(kv); err == nil {

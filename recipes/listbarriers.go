@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // ListBarriers returns the closed barriers below a prefix such as DefaultBarrierPrefix, by name. Each has one place:
@@ -70,7 +72,7 @@ func keyIn(kvs []*mvccpb.KeyValue, key string) *mvccpb.KeyValue {
 }
 
 func closedBarrierListings(path string, kvs []*mvccpb.KeyValue) []Listing {
-	kv := keyIn(kvs, path+closedKey)
+	kv := keyIn(kvs, path+keys.Closed)
 	if kv == nil {
 		return nil
 	}
@@ -78,37 +80,37 @@ func closedBarrierListings(path string, kvs []*mvccpb.KeyValue) []Listing {
 	if !closed {
 		return nil
 	}
-	return []Listing{{Name: lockName(path), Path: path, Places: []Place{place}}}
+	return []Listing{{Name: keys.Name(path), Path: path, Places: []Place{place}}}
 }
 
 // roundListings leaves out broken rounds: their parties are about to leave, and nobody waits for them.
 func roundListings(path string, kvs []*mvccpb.KeyValue) (rounds []Listing) {
-	gathering := keyIn(kvs, path+roundKey)
+	gathering := keyIn(kvs, path+keys.Round)
 	parties, err := strconv.ParseInt(string(gathering.GetValue()), 10, 64)
-	isGathering := func(dir string) bool { return err == nil && dir+"/" == roundDir(path, gathering.CreateRevision) }
+	isGathering := func(dir string) bool { return err == nil && dir+"/" == keys.RoundDir(path, gathering.CreateRevision) }
 
-	for dir, kvs := range directories(path+roundsDir, kvs) {
-		round := Listing{Name: lockName(path), Path: dir}
+	for dir, kvs := range directories(path+keys.RoundsDir, kvs) {
+		round := Listing{Name: keys.Name(path), Path: dir}
 		switch {
 		case isGathering(dir):
 			round.Limit = &parties
-		case string(keyIn(kvs, dir+"/"+outcomeKey).GetValue()) != roundReady:
+		case string(keyIn(kvs, dir+"/"+keys.Outcome).GetValue()) != keys.RoundReady:
 			continue
 		}
 
 		for _, kv := range kvs {
-			if !strings.HasPrefix(string(kv.Key), dir+"/"+memberDir) {
+			if !strings.HasPrefix(string(kv.Key), dir+"/"+keys.PartiesDir) {
 				continue
 			}
-			entry := parsePartyEntry(kv)
+			entry := keys.ParsePartyValue(kv)
 			party := Place{
 				Key: string(kv.Key), Revision: kv.CreateRevision, Lease: clientv3.LeaseID(kv.Lease), State: Waiting,
-				Holder: entry.Holder, order: kv.CreateRevision,
+				Holder: Holder(entry.Holder), order: kv.CreateRevision,
 			}
 			switch {
 			case !isGathering(dir):
 				party.State = Holding
-			case entered(gathering) == parties && kv.Version < entry.confirmedVersion():
+			case keys.Entered(gathering) == parties && kv.Version < entry.ConfirmedVersion():
 				party.State = Unknown
 			}
 			round.Places = append(round.Places, party)
@@ -123,15 +125,15 @@ func roundListings(path string, kvs []*mvccpb.KeyValue) (rounds []Listing) {
 }
 
 func latchListings(path string, kvs []*mvccpb.KeyValue) []Listing {
-	count, err := parseLatchCount(keyIn(kvs, path+countKey))
+	count, err := parseLatchCount(keyIn(kvs, path+keys.Count))
 	if err != nil {
 		return nil // it is not set, or the key is another program's
 	}
 
-	latch := Listing{Name: lockName(path), Path: path, Limit: new(int64(count)), Places: []Place{}}
+	latch := Listing{Name: keys.Name(path), Path: path, Limit: new(int64(count)), Places: []Place{}}
 	for _, kv := range kvs {
-		if id, isDone := strings.CutPrefix(string(kv.Key), path+doneDir); isDone {
-			latch.Places = append(latch.Places, Place{Key: string(kv.Key), Revision: kv.CreateRevision, State: Released, Value: nameOf(id)})
+		if id, isDone := strings.CutPrefix(string(kv.Key), path+keys.DoneDir); isDone {
+			latch.Places = append(latch.Places, Place{Key: string(kv.Key), Revision: kv.CreateRevision, State: Released, Value: keys.Unescape(id)})
 		}
 	}
 	return []Listing{latch}

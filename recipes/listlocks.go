@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // ListLocks returns all locks, by name and as of one revision: those of recipes, and those of etcdctl lock, etcd's lock
@@ -32,7 +34,7 @@ func (r *lister) listLocks(ctx context.Context, leases clientv3.Lease) ([]Listin
 	if err != nil {
 		return nil, err
 	}
-	inEtcd, err := readLocks(ctx, r.kv.read, keys, revision)
+	inEtcd, err := readLocks(ctx, r.kv.Read, keys, revision)
 	if err != nil {
 		return nil, fmt.Errorf("recipes: list locks in etcd's layout: %w", err)
 	}
@@ -53,12 +55,12 @@ func (r *lister) etcdKeys(ctx context.Context, leases clientv3.Lease) ([]string,
 		return etcdLockKeys(ctx, r.kv, leases)
 	}
 
-	keys, err := r.keysBelowNames(ctx)
+	found, err := r.keysBelowNames(ctx)
 	if errors.Is(err, errTooManyKeys) { // then only the leases lead to the places
-		keys, err = etcdLockKeys(ctx, r.kv, leases)
+		found, err = etcdLockKeys(ctx, r.kv, leases)
 	}
-	return slices.DeleteFunc(keys, func(key string) bool {
-		name, _, _, ok := splitEtcdKey(key)
+	return slices.DeleteFunc(found, func(key string) bool {
+		name, _, _, ok := keys.SplitEtcd(key)
 		return !ok || !slices.Contains(r.names, name)
 	}), err
 }
@@ -70,9 +72,9 @@ func (r *lister) keysBelowNames(ctx context.Context) ([]string, error) {
 	reads.SetLimit(parallelReads)
 	for i, name := range r.names {
 		reads.Go(func() error {
-			kvs, complete, err := readEtcdQueue(ctx, r.kv.read, etcdPath(name), 0, 0, func([]*mvccpb.KeyValue) bool { return false })
+			kvs, complete, err := readEtcdQueue(ctx, r.kv.Read, keys.EtcdPath(name), 0, 0, func([]*mvccpb.KeyValue) bool { return false })
 			switch {
-			case isDenied(err):
+			case txn.IsDenied(err):
 				return nil
 			case err != nil:
 				return err
@@ -95,8 +97,8 @@ func (r *lister) keysBelowNames(ctx context.Context) ([]string, error) {
 }
 
 // etcdLockKeys returns the keys that are named after their lease, as locks in etcd's layout are.
-func etcdLockKeys(ctx context.Context, h *hedgedReads, c clientv3.Lease) (keys []string, err error) {
-	leases, err := hedgeRead(ctx, h, c.Leases)
+func etcdLockKeys(ctx context.Context, h *txn.Reads, c clientv3.Lease) (keys []string, err error) {
+	leases, err := txn.HedgeRead(ctx, h, c.Leases)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +107,7 @@ func etcdLockKeys(ctx context.Context, h *hedgedReads, c clientv3.Lease) (keys [
 	asked.SetLimit(parallelReads)
 	for i, lease := range leases.Leases {
 		asked.Go(func() error {
-			found, err := hedgeRead(ctx, h, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+			found, err := txn.HedgeRead(ctx, h, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
 				return c.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys())
 			})
 			if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
@@ -126,13 +128,10 @@ func etcdLockKeys(ctx context.Context, h *hedgedReads, c clientv3.Lease) (keys [
 	return slices.Concat(byLease...), err
 }
 
-// readsPerTxn is below the 128 operations that a store accepts in a transaction by default.
-const readsPerTxn = 100
-
 // readLocks reads the keys as of a revision and groups those of locks by name.
-func readLocks(ctx context.Context, read reader, keys []string, at int64) (map[string][]*mvccpb.KeyValue, error) {
+func readLocks(ctx context.Context, read txn.Reader, wanted []string, at int64) (map[string][]*mvccpb.KeyValue, error) {
 	found := map[string][]*mvccpb.KeyValue{}
-	for some := range slices.Chunk(keys, readsPerTxn) {
+	for some := range slices.Chunk(wanted, txn.MaxReads) {
 		var ops []clientv3.Op
 		for _, key := range some {
 			ops = append(ops, clientv3.OpGet(key, clientv3.WithRev(at)))
@@ -142,8 +141,8 @@ func readLocks(ctx context.Context, read reader, keys []string, at int64) (map[s
 			return nil, err
 		}
 		for i, key := range some {
-			if kv := keyOf(resp, i); kv != nil && isEtcdLock(etcdPlace(kv)) {
-				name, _, _, _ := splitEtcdKey(key)
+			if kv := txn.Key(resp, i); kv != nil && isEtcdLock(etcdPlace(kv)) {
+				name, _, _, _ := keys.SplitEtcd(key)
 				found[name] = append(found[name], kv)
 			}
 		}

@@ -13,6 +13,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // countingLeaseRequests returns a client of the fixture's store that counts its requests about leases.
@@ -86,7 +88,7 @@ func TestListNamesFindsAHolderAmongManyKeys(t *testing.T) {
 	for i := range 2*lastEtcdPage + 1 {
 		puts = append(puts, clientv3.OpPut(fmt.Sprint("a/#", i), "")) // these sort before the holder
 	}
-	for some := range slices.Chunk(puts, readsPerTxn) {
+	for some := range slices.Chunk(puts, txn.MaxReads) {
 		if _, err := f.client.Txn(t.Context()).Then(some...).Commit(); err != nil {
 			t.Fatal(err)
 		}

@@ -11,6 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/contexts"
 )
 
 // Holds are several locks that are held together.
@@ -41,12 +43,12 @@ func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 			err = held.Valid() // another hold may have ended meanwhile
 		}
 		if err != nil {
-			release, cancel := closing(ctx)
+			release, cancel := contexts.ForRelease(ctx)
 			defer cancel()
 			return nil, errors.Join(err, held.Unlock(release))
 		}
 		var stop context.CancelFunc
-		all, stop = join(withNested(all, hold), hold.Context())
+		all, stop = contexts.Merge(withNested(all, hold), hold.Context())
 		defer stop()
 	}
 	return held, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/internal/contexts"
 )
 
 // Locker has the options of [WithLock], [WithSemaphore], [Lead], [RunOnce] and [Share]. Those functions are the methods of
@@ -114,7 +115,7 @@ func (l Locker) RunOnce(
 ) (ran bool, err error) {
 	request := &runRequest{due: scheduled}
 	if deadline, ok := ctx.Deadline(); ok {
-		request.recordBy = deadline.Add(cleanupGrace)
+		request.recordBy = deadline.Add(contexts.CleanupGrace)
 	}
 	run := func(ctx context.Context, h *Hold) (err error) {
 		ran, err = h.runIfDue(ctx, request, func(ctx context.Context) error { return f(ctx, h.Token()) })
@@ -161,7 +162,7 @@ func (l Locker) holdOnce(
 		return err
 	}
 
-	ctx, stop := join(ctx, client.Ctx())
+	ctx, stop := contexts.Merge(ctx, client.Ctx())
 	defer stop()
 	group := callerGroups.join(groupKey{client, l.sessionTiming()})
 	c := &caller{Locker: l, target: t, acquirer: acquire, group: group.callerGroup, began: time.Now()}
@@ -169,7 +170,7 @@ func (l Locker) holdOnce(
 	if err != nil {
 		c.notifyFailure(ctx, err)
 		stop() // the wait is over, whatever has ended it
-		cleanup, cancel := cleanupContext(ctx)
+		cleanup, cancel := contexts.ForCleanup(ctx)
 		defer cancel()
 		callerGroups.leave(cleanup, group, false)
 		return err
@@ -177,7 +178,7 @@ func (l Locker) holdOnce(
 
 	awaitLastEvent := func() {}
 	defer func() { // also if f or Notify panics
-		cleanup, cancel := cleanupContext(ctx)
+		cleanup, cancel := contexts.ForCleanup(ctx)
 		defer cancel()
 		err = errors.Join(err, releaseAfterWork(cleanup, hold))
 		callerGroups.leave(cleanup, group, err == nil && hold.leftNothing())

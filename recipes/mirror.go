@@ -2,11 +2,9 @@ package recipes
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -14,45 +12,21 @@ import (
 
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// A lock in both layouts has an entry below /coordd/ and a key below <name>/, where users also keep and delete their
-// data. The value of the entry says what the deletion of the key below <name>/ means:
+// A lock in both layouts has an entry below /coordd/ and a mirror below <name>/, where users also keep and delete their
+// data. keys.EntryValue says what the deletion of the mirror means.
 //
-//	both_layouts  The lock has ended, and the next waiter deletes the entry. That is the rule for a hold that shows
-//	              etcd's key, because its client releases by deleting that key. Earlier releases know only this rule.
-//	mirrored      The lock continues, but no longer excludes etcd's tools. The mirror is not written again: it would
-//	              queue behind the keys that wait for this lock.
-//
-// An entry never has both fields. So earlier releases take a mirrored entry for a lock in one layout, and wait for it.
+// Earlier releases take a mirrored entry for a lock in one layout, and wait for it.
 // When they break such a lock, they leave its mirror over. The owner deletes a leftover mirror when it learns of its
 // loss, and so does any lock in both layouts that finds the mirror in its way.
 
-// entryValue is the value of an entry in the store.
-type entryValue struct {
-	Holder
-	Mirrored bool      `json:"mirrored,omitempty"`
-	Pending  bool      `json:"pending,omitempty"` // of a candidate: see campaign.go
-	Due      time.Time `json:"due,omitzero"`      // of a JobStart
-	Shards   int       `json:"shards,omitempty"`  // the count of a worker of Share
-}
-
-// parseEntryValue returns the zero entryValue for a value that this package has not written.
-func parseEntryValue(text string) entryValue {
-	var value entryValue
-	if err := json.Unmarshal([]byte(text), &value); err != nil {
-		return entryValue{}
-	}
-	return value
-}
-
-// hasMirror reports whether the entry was put with a key in etcd's layout.
-func (v entryValue) hasMirror() bool { return v.BothLayouts || v.Mirrored }
-
 // endsWithEtcdKey reports whether kv is an entry that counts only while its key in etcd's layout exists.
 func endsWithEtcdKey(kv *mvccpb.KeyValue) bool {
-	_, _, _, isEntry := splitKey(string(kv.Key)) // not a key below an entry
-	return isEntry && parseEntryValue(string(kv.Value)).BothLayouts
+	_, _, _, isEntry := keys.Split(string(kv.Key)) // not a key below an entry
+	return isEntry && keys.ParseEntryValue(string(kv.Value)).BothLayouts
 }
 
 // needsMirror reports whether e ends when its key in the other layout is deleted.
@@ -72,8 +46,8 @@ func (e *entry) removeMirrorIfBroken() {
 // RemoveMirror deletes what is left in etcd's layout of a hold that has ended. lease is that of the holder. It
 // changes nothing while the hold lasts, or if the user may not write those keys.
 func (c *Claim) RemoveMirror(ctx context.Context, lease clientv3.LeaseID) error {
-	_, _, attempt, _ := splitKey(c.key)
-	return removeMirror(ctx, sendHedged(c.client), c.path, attempt, lease)
+	_, _, attempt, _ := keys.Split(c.key)
+	return removeMirror(ctx, txn.Hedged(c.client), c.path, attempt, lease)
 }
 
 // removeAndThenMirror is remove for an entry that does not know whether its user may write the mirror.
@@ -81,23 +55,23 @@ func (e *entry) removeAndThenMirror(ctx context.Context) (held bool, err error) 
 	if held, err = e.remove(ctx); err != nil {
 		return false, err
 	}
-	return held, removeMirror(ctx, sendHedged(e.session.client), e.path, e.attempt(), e.session.lease)
+	return held, removeMirror(ctx, txn.Hedged(e.session.client), e.path, e.attempt(), e.session.lease)
 }
 
 // removeMirror deletes the mirror or the leader key of an attempt, if it has one, on the condition that the attempt has no entry.
-func removeMirror(ctx context.Context, send sender, path, attempt string, lease clientv3.LeaseID) error {
-	var t transaction
-	mirrorPath := etcdPath(lockName(path))
+func removeMirror(ctx context.Context, send txn.Sender, path, attempt string, lease clientv3.LeaseID) error {
+	var t txn.Txn
+	mirrorPath := keys.EtcdPath(keys.Name(path))
 	switch {
 	case strings.HasPrefix(path, DefaultLockPrefix+"/"):
-		t.when = []clientv3.Cmp{absent(path + writersDir + attempt), absent(path + readersDir + attempt)}
-		t.then = []clientv3.Op{
-			clientv3.OpDelete(etcdKey(mirrorPath, lease, attempt, fence.Exclusive)),
-			clientv3.OpDelete(etcdKey(mirrorPath, lease, attempt, fence.Shared)),
+		t.If = []clientv3.Cmp{txn.Absent(path + keys.WritersDir + attempt), txn.Absent(path + keys.ReadersDir + attempt)}
+		t.Then = []clientv3.Op{
+			clientv3.OpDelete(keys.EtcdKey(mirrorPath, lease, attempt, fence.Exclusive)),
+			clientv3.OpDelete(keys.EtcdKey(mirrorPath, lease, attempt, fence.Shared)),
 		}
 	case strings.HasPrefix(path, DefaultElectionPrefix+"/"):
-		t.when = []clientv3.Cmp{absent(path + holdersDir + attempt)}
-		t.then = []clientv3.Op{clientv3.OpDelete(leaderKey(path, attempt))}
+		t.If = []clientv3.Cmp{txn.Absent(path + keys.HoldersDir + attempt)}
+		t.Then = []clientv3.Op{clientv3.OpDelete(keys.Leader(path, attempt))}
 	default:
 		return nil
 	}
@@ -131,7 +105,7 @@ func (s *Session) sweepMirrors(ctx context.Context, contenders []*mvccpb.KeyValu
 		switch {
 		case kind == leftoverMirror:
 			key := string(kv.Key)
-			if _, err := s.applyIf(ctx, createdAt(key, kv.CreateRevision), clientv3.OpDelete(key)); err != nil {
+			if _, err := s.applyIf(ctx, txn.CreatedAt(key, kv.CreateRevision), clientv3.OpDelete(key)); err != nil {
 				return nil, err
 			}
 		case kind == foreignContender, !skipsLocks:
@@ -144,24 +118,24 @@ func (s *Session) sweepMirrors(ctx context.Context, contenders []*mvccpb.KeyValu
 // kindOfContender finds out whether a contender is a mirror. A Mutex or an Election in etcd's layout alone has the same kind
 // of key, and no entry. So a leftover takes proof that there was an entry: its tombstone, or else its history.
 func (s *Session) kindOfContender(ctx context.Context, kv *mvccpb.KeyValue) (contenderKind, error) {
-	key, ok := entryKeyOfMirror(kv)
+	key, ok := keys.EntryOfMirror(kv)
 	if !ok {
 		return foreignContender, nil
 	}
 
-	path, _, attempt, _ := splitKey(key)
-	now, err := s.read(ctx, clientv3.OpGet(key), clientv3.OpGet(path+abandonedDir+attempt))
+	path, _, attempt, _ := keys.Split(key)
+	now, err := s.read(ctx, clientv3.OpGet(key), clientv3.OpGet(keys.Tombstone(path, attempt)))
 	if err != nil {
 		return foreignContender, err
 	}
-	if keyOf(now, 0).GetCreateRevision() == kv.CreateRevision {
+	if txn.Key(now, 0).GetCreateRevision() == kv.CreateRevision {
 		return liveMirror, nil
 	}
-	if keyOf(now, 1).GetLease() == kv.Lease {
+	if txn.Key(now, 1).GetLease() == kv.Lease {
 		return leftoverMirror, nil
 	}
 
-	history := transaction{then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithRev(kv.CreateRevision))}}
+	history := txn.Txn{Then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithRev(kv.CreateRevision))}}
 	then, _, err := s.sendUntilAnswered(ctx, history) // read would repeat the request after ErrCompacted
 	if storeerr.Is(err, rpctypes.ErrCompacted) {
 		return foreignContender, nil
@@ -170,25 +144,9 @@ func (s *Session) kindOfContender(ctx context.Context, kv *mvccpb.KeyValue) (con
 		return foreignContender, err
 	}
 
-	was := keyOf(then, 0)
-	if was.GetCreateRevision() == kv.CreateRevision && parseEntryValue(string(was.GetValue())).Mirrored {
+	was := txn.Key(then, 0)
+	if was.GetCreateRevision() == kv.CreateRevision && keys.ParseEntryValue(string(was.GetValue())).Mirrored {
 		return leftoverMirror, nil
 	}
 	return foreignContender, nil
-}
-
-// entryKeyOfMirror returns the key of the entry that kv would be the mirror of. It reports false if kv cannot be a mirror.
-func entryKeyOfMirror(kv *mvccpb.KeyValue) (string, bool) {
-	name, _, attempt, ok := splitEtcdKey(string(kv.Key))
-	if !ok || !isAttemptID(attempt) || len(kv.Value) > 0 {
-		return "", false
-	}
-	path, err := pathOf(DefaultLockPrefix, name)
-	if err != nil {
-		return "", false
-	}
-	if strings.HasSuffix(string(kv.Key), readSuffix) {
-		return path + readersDir + attempt, true
-	}
-	return path + writersDir + attempt, true
 }

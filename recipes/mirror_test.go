@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // deleteData deletes all keys below a name, as a holder does that rebuilds them.
@@ -61,7 +62,7 @@ func TestContinuedAttemptKeepsItsRuleForTheMirror(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		for _, s := range []*Session{f.session, f.borrow(nil)} {
 			for _, ends := range []bool{false, true} {
-				options := MutexOptions{BothLayouts: true, EndsWithEtcdKey: ends, Attempt: newAttemptID()}
+				options := MutexOptions{BothLayouts: true, EndsWithEtcdKey: ends, Attempt: keys.NewAttempt()}
 				name := f.ownName() + options.Attempt
 				f.lock(NewMutex(s, name, &options))
 				options.EndsWithEtcdKey = !ends
@@ -129,7 +130,7 @@ func TestWritesBelowAFreeNameDoNotStarveATry(t *testing.T) {
 		var faults faults
 		s := openSession(f.T, dial(f.T, f.client.Endpoints()[0], faults.option()), 60)
 		faults.set(func(ctx context.Context, _ *pb.TxnRequest, send func(context.Context) error) error {
-			if _, err := f.client.Put(ctx, f.ownName()+"/item-"+newAttemptID(), "data"); err != nil {
+			if _, err := f.client.Put(ctx, f.ownName()+"/item-"+keys.NewAttempt(), "data"); err != nil {
 				return err
 			}
 			return send(ctx)
@@ -155,6 +156,6 @@ func TestTryYieldsToAnEtcdLockThatCameAfterItsRead(t *testing.T) {
 		})
 		f.wantLocked(f.inBoth(s, f.ownName(), false))
 		f.awaitKeys(f.ownName()+"/", 1)
-		f.awaitKeys(DefaultLockPrefix+"/"+escape(f.ownName())+queueDir, 0)
+		f.awaitKeys(DefaultLockPrefix+"/"+keys.Escape(f.ownName())+keys.QueueDir, 0)
 	})
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // DefaultLockPrefix is the default of MutexOptions.Prefix.
@@ -97,10 +99,10 @@ type lock struct {
 func newLock(s *Session, name string, o *MutexOptions, byDefault mirrorRule) lock {
 	options := withDefaults(o)
 	l := lock{contended: contended{newObject(s, lockKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
-	mirrorPath := etcdPath(name)
+	mirrorPath := keys.EtcdPath(name)
 	if options.EtcdLayout {
-		l.path, l.err = etcdPath(name), options.Validate()
-		mirrorPath, _ = pathOf(DefaultLockPrefix, name) // if the name is invalid there, nobody can lock it there
+		l.path, l.err = keys.EtcdPath(name), options.Validate()
+		mirrorPath, _ = keys.Path(DefaultLockPrefix, name) // if the name is invalid there, nobody can lock it there
 	}
 	l.mirrorRule = options.mirrorRule(byDefault)
 	if l.mirrorRule != mirrorNever {
@@ -171,11 +173,11 @@ func (l *lock) acquire(ctx context.Context, mode fence.Mode, onlyIfFree bool) (*
 
 // waitInQueue returns a waiter that is first in the queue. After an error, the waiter is abandoned.
 func (l *lock) waitInQueue(caller context.Context, mode fence.Mode, onlyIfFree bool) (*waiter, error) {
-	entering, stop := join(caller, l.session.ctx)
+	entering, stop := contexts.Merge(caller, l.session.ctx)
 	defer stop()
 	w, ahead, err := l.enter(entering, mode, onlyIfFree)
 
-	waiting, stop := join(caller, w.ctx)
+	waiting, stop := contexts.Merge(caller, w.ctx)
 	defer stop()
 	return w, w.settle(caller, waiting, ahead, err)
 }
@@ -240,14 +242,14 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 	if l.inEtcdLayout() {
 		return l.newEtcdWaiter()
 	}
-	dir, otherDir := writersDir, readersDir
+	dir, otherDir := keys.WritersDir, keys.ReadersDir
 	if mode == fence.Shared {
-		dir, otherDir = readersDir, writersDir
+		dir, otherDir = keys.ReadersDir, keys.WritersDir
 	}
 	attempt := l.newAttempt()
 	e := l.entryIn(dir, attempt, l.entryValue())
 	e.outlivesMirror = l.outlivesMirror
-	w := &waiter{entry: e, queue: lockQueue(l.path, dir), puts: l.session.putDelayed(e.key, e.value)}
+	w := &waiter{entry: e, queue: prefixQueue(keys.LockQueue(l.path, dir)), puts: l.session.putDelayed(e.key, e.value)}
 	if l.call != nil {
 		w.when = slices.Clip(l.call.when)
 	}
@@ -258,24 +260,24 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 		w.puts = append(w.puts, l.session.putDelayed(e.relatedKeys[0], e.value)...)
 	}
 	if l.mirrorPath != "" {
-		w.queue = etcdQueue{prefix: l.mirrorPath, own: string(lockQueue(l.path, dir)), skipsData: true}
-		w.addMirror(etcdKey(l.mirrorPath, l.session.lease, attempt, mode), "")
+		w.queue = etcdQueue{EtcdQueue: keys.EtcdQueue{Path: l.mirrorPath, Own: keys.LockQueue(l.path, dir), SkipsData: true}}
+		w.addMirror(keys.EtcdKey(l.mirrorPath, l.session.lease, attempt, mode), "")
 	}
 	if l.isGuess && l.session.options.Warn != nil {
 		w.otherKinds = l.otherKinds()
 	}
 	if l.isGuess && l.mirrorPath == "" {
-		w.deniedKey = etcdKey(etcdPath(l.name()), l.session.lease, attempt, mode)
+		w.deniedKey = keys.EtcdKey(keys.EtcdPath(l.name()), l.session.lease, attempt, mode)
 	}
 	return w
 }
 
-// entryValue returns the value for an entry that begins now.
+// keys.EntryValue returns the value for an entry that begins now.
 func (l *lock) entryValue() string {
-	value := entryValue{Holder: l.holder(), Mirrored: l.outlivesMirror, Due: l.due}
+	value := keys.EntryValue{Holder: l.holder(), Mirrored: l.outlivesMirror, Due: l.due}
 	value.BothLayouts = l.mirrorPath != "" && !l.outlivesMirror
 	if l.call != nil {
 		value.Shards = l.call.shards
 	}
-	return toJSON(value)
+	return keys.JSON(value)
 }

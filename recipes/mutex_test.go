@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 func newKeyValue(key, value string) *mvccpb.KeyValue {
@@ -170,7 +171,7 @@ func TestCancelLeavesNoKey(t *testing.T) {
 	if keys := f.awaitQueue(m, 1); keys[0] != holder.Key() { // a slow removal goes on after Lock has returned
 		t.Fatalf("the queue is %v, and the holder's key is %s", keys, holder.Key())
 	}
-	f.empty(m.path, abandonedDir)
+	f.empty(m.path, keys.TombstonesDir)
 	if _, err := m.Lock(ctx); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}

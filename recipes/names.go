@@ -2,42 +2,22 @@ package recipes
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // Limits of names, prefixes, reasons and values.
 const (
-	MaxNameBytes   = 1024
+	MaxNameBytes   = keys.MaxNameBytes // 1,024
 	MaxPrefixBytes = 256
 	MaxReasonBytes = 1024
 	MaxValueBytes  = 1 << 20 // for a leader's value and a queue's item; by default a store accepts requests of 1.5 MiB
-)
-
-// Directories below the path of a name.
-const (
-	queueDir     = "/q/"
-	writersDir   = queueDir + "w/"
-	readersDir   = queueDir + "r/"
-	holdersDir   = "/h/"
-	abandonedDir = "/x/"
-)
-
-// Suffixes of the keys below an entry's key.
-const (
-	delaySuffix = "/d" // attached to the lease of the lock delay
-	aboutSuffix = "/m"
-	askSuffix   = "/a" // a request to the owner to release
 )
 
 // object is the common part of all recipes: something with a name.
@@ -67,7 +47,7 @@ type callOptions struct {
 
 // newObject returns an object. invalid is the error of its options.
 func newObject(s *Session, what, prefix, name, reason string, invalid error) object {
-	path, err := pathOf(prefix, name)
+	path, err := keys.Path(prefix, name)
 	return object{session: s, what: what, path: path, reason: reason, err: errors.Join(invalid, err)}
 }
 
@@ -76,7 +56,7 @@ func (o *object) name() string {
 	if o.inEtcdLayout() {
 		return strings.TrimSuffix(o.path, "/")
 	}
-	return lockName(o.path)
+	return keys.Name(o.path)
 }
 
 // do performs one call, which ends with the session at the latest.
@@ -139,8 +119,8 @@ func validateOptions(prefix, reason, attempt string) error {
 		return fmt.Errorf("recipes: prefix %q ends in a slash or has more than %d bytes", prefix, MaxPrefixBytes)
 	case len(reason) > MaxReasonBytes:
 		return fmt.Errorf("recipes: reason has %d bytes, at most %d", len(reason), MaxReasonBytes)
-	case attempt != "" && !isAttemptID(attempt):
-		return fmt.Errorf("recipes: attempt %q is not %d lower-case hexadecimal digits", attempt, 2*attemptBytes)
+	case attempt != "" && !keys.IsAttempt(attempt):
+		return fmt.Errorf("recipes: attempt %q is not %d lower-case hexadecimal digits", attempt, keys.AttemptDigits)
 	}
 	return nil
 }
@@ -172,7 +152,7 @@ func (p *contended) newAttempt() string {
 	if p.attempt != "" {
 		return p.attempt
 	}
-	return newAttemptID()
+	return keys.NewAttempt()
 }
 
 // entryIn returns the entry of an attempt from newAttempt in a directory.
@@ -180,54 +160,4 @@ func (p *contended) entryIn(dir, attempt, value string) *entry {
 	e := p.newEntry(p.path+dir+attempt, value)
 	e.named = p.attempt != ""
 	return e
-}
-
-const attemptBytes = 16
-
-// newAttemptID returns a unique name. It begins with the time in milliseconds, so the keys of a queue are roughly in
-// the order of their creation, and a store finds the previous key faster. Nothing depends on it.
-func newAttemptID() string {
-	id := make([]byte, attemptBytes)
-	binary.BigEndian.PutUint64(id, uint64(time.Now().UnixMilli())<<16)
-	rand.Read(id[6:]) // never fails
-	return hex.EncodeToString(id)
-}
-
-func isAttemptID(s string) bool {
-	_, err := hex.DecodeString(s)
-	return err == nil && len(s) == 2*attemptBytes && strings.ToLower(s) == s
-}
-
-// pathOf returns the path of a name's keys. An escaped name has no slash, so the key ranges of two names with the same
-// prefix never overlap.
-func pathOf(prefix, name string) (string, error) {
-	if name == "" {
-		return "", fmt.Errorf("%w: empty", ErrInvalidName)
-	}
-	if len(name) > MaxNameBytes {
-		return "", fmt.Errorf("%w: %d bytes, at most %d", ErrInvalidName, len(name), MaxNameBytes)
-	}
-	return prefix + "/" + escape(name), nil
-}
-
-func nameOf(escaped string) string {
-	if name, err := url.PathUnescape(escaped); err == nil {
-		return name
-	}
-	return escaped // another program's key
-}
-
-func escape(name string) string {
-	const unreserved = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-	const hexDigits = "0123456789ABCDEF"
-	var b strings.Builder
-	b.Grow(len(name))
-	for i := range len(name) {
-		if c := name[i]; strings.IndexByte(unreserved, c) >= 0 {
-			b.WriteByte(c)
-		} else {
-			b.Write([]byte{'%', hexDigits[c/16], hexDigits[c%16]})
-		}
-	}
-	return b.String()
 }

@@ -2,11 +2,13 @@ package recipes
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // maxReplayRevisions is how many revisions back a watch of several keys may start. The store examines all events since then, so
@@ -88,7 +90,7 @@ func (w *ownWatch) handle(resp clientv3.WatchResponse) (next func()) {
 		switch key := string(event.Kv.Key); {
 		case event.Type == mvccpb.Event_DELETE:
 			deleted = deleted || key == w.key
-		case key == w.key+askSuffix:
+		case key == w.key+keys.AskSuffix:
 			e.ask(event.Kv)
 		}
 	}
@@ -109,7 +111,7 @@ func (w *ownWatch) handle(resp clientv3.WatchResponse) (next func()) {
 func (w *ownWatch) checkEtcdKey(seenDeleted bool) {
 	e := w.entry
 	resp, err := e.session.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.nativeKey(), clientv3.WithKeysOnly()))
-	if err != nil && seenDeleted || err == nil && keyOf(resp, 0).GetCreateRevision() != e.revision && keyOf(resp, 1) != nil {
+	if err != nil && seenDeleted || err == nil && txn.Key(resp, 0).GetCreateRevision() != e.revision && txn.Key(resp, 1) != nil {
 		e.cancel(e.lost())
 	}
 }
@@ -135,22 +137,22 @@ func (e *entry) recheck() {
 
 // readTombstone returns the read of the tombstone that Break leaves, if anybody can ask e for its release.
 func (e *entry) readTombstone() []clientv3.Op {
-	path, _, attempt, ok := splitKey(e.nativeKey())
+	path, _, attempt, ok := keys.Split(e.nativeKey())
 	if !ok || e.session.attached {
 		return nil
 	}
-	return []clientv3.Op{clientv3.OpGet(path + abandonedDir + attempt)}
+	return []clientv3.Op{clientv3.OpGet(keys.Tombstone(path, attempt))}
 }
 
 // findBreaker reads who has broken e and why, if no watch has reported that. Break has deleted its request together with
 // e's keys, so it is in the revision before the tombstone, until a compaction. tombstone may be nil.
 func (e *entry) findBreaker(ctx context.Context, tombstone *mvccpb.KeyValue) {
-	if string(tombstone.GetValue()) != evicted {
+	if string(tombstone.GetValue()) != keys.Evicted {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	resp, err := newHedgedReads(e.session.client).read(ctx, readAsks(e.nativeKey(), clientv3.WithRev(tombstone.ModRevision-1))...)
+	resp, err := txn.NewReads(e.session.client).Read(ctx, readAsks(e.nativeKey(), clientv3.WithRev(tombstone.ModRevision-1))...)
 	if err == nil {
 		e.ask(lastAsk(resp, e.revision))
 	}
@@ -164,13 +166,7 @@ func (e *entry) ask(kv *mvccpb.KeyValue) {
 		return
 	}
 	e.askedAt = kv.ModRevision
-	if e.asker.Swap(askerOf(kv)) == nil {
+	if e.asker.Swap((*Holder)(keys.ParseHolder(kv.Value))) == nil {
 		close(e.asked)
 	}
-}
-
-func askerOf(kv *mvccpb.KeyValue) *Holder {
-	asker := new(Holder)
-	_ = json.Unmarshal(kv.Value, asker) // only for people to read
-	return asker
 }

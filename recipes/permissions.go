@@ -7,6 +7,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // KeyPrefixes returns the prefixes of the keys of all recipes whose names begin with namePrefix. If namePrefix ends in a
@@ -20,8 +23,8 @@ func KeyPrefixes(namePrefix string) (prefixes []string) {
 		DefaultLockPrefix, DefaultSemaphorePrefix, DefaultElectionPrefix, DefaultQueuePrefix,
 		DefaultBarrierPrefix, DefaultDoubleBarrierPrefix, DefaultLatchPrefix,
 	} {
-		prefixes = append(prefixes, kind+"/"+escape(namePrefix))
-		if path, err := pathOf(kind, parent); hasParent && err == nil {
+		prefixes = append(prefixes, kind+"/"+keys.Escape(namePrefix))
+		if path, err := keys.Path(kind, parent); hasParent && err == nil {
 			prefixes = append(prefixes, path+"/")
 		}
 	}
@@ -30,17 +33,17 @@ func KeyPrefixes(namePrefix string) (prefixes []string) {
 
 // ownPermissions returns the permissions of a client's user. Every user may read its own roles. There are none if kv is
 // no client, or does not know the name of its user.
-func ownPermissions(ctx context.Context, kv *hedgedReads) (all []*authpb.Permission, err error) {
+func ownPermissions(ctx context.Context, kv *txn.Reads) (all []*authpb.Permission, err error) {
 	c, isClient := kv.KV.(*clientv3.Client)
 	if !isClient || c.Username == "" {
 		return nil, nil
 	}
-	user, err := hedgeRead(ctx, kv, func(ctx context.Context) (*clientv3.AuthUserGetResponse, error) { return c.UserGet(ctx, c.Username) })
+	user, err := txn.HedgeRead(ctx, kv, func(ctx context.Context) (*clientv3.AuthUserGetResponse, error) { return c.UserGet(ctx, c.Username) })
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range user.Roles {
-		role, err := hedgeRead(ctx, kv, func(ctx context.Context) (*clientv3.AuthRoleGetResponse, error) { return c.RoleGet(ctx, name) })
+		role, err := txn.HedgeRead(ctx, kv, func(ctx context.Context) (*clientv3.AuthRoleGetResponse, error) { return c.RoleGet(ctx, name) })
 		if err != nil {
 			return nil, err
 		}

@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // A prefix stands for exactly the names whose keys in etcd's layout begin with it.
@@ -16,7 +18,7 @@ func TestKeyPrefixes(t *testing.T) {
 		for _, name := range names {
 			for _, kind := range Kinds() {
 				got := KindListing{Kind: kind, Prefixes: KeyPrefixes(prefix)}.Covers(name)
-				if want := strings.HasPrefix(etcdPath(name), prefix); got != want {
+				if want := strings.HasPrefix(keys.EtcdPath(name), prefix); got != want {
 					t.Errorf("the prefix %q covers the %s %q: %t, want %t", prefix, kind.Name, name, got, want)
 				}
 			}

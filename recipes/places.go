@@ -11,6 +11,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // State is the state of an attempt.
@@ -47,10 +50,10 @@ type Place struct {
 
 // readHolder sets p.Holder from the value of an entry. It reports whether the value describes a holder.
 func (p *Place) readHolder(text []byte) bool {
-	var value entryValue
+	var value keys.EntryValue
 	err := json.Unmarshal(text, &value)
-	p.Holder = value.Holder
-	p.Holder.BothLayouts = value.hasMirror()
+	p.Holder = Holder(value.Holder)
+	p.Holder.BothLayouts = value.HasMirror()
 	p.outlivesMirror = value.Mirrored
 	return err == nil && p.Holder.Host != ""
 }
@@ -77,7 +80,7 @@ func (p contended) places(ctx context.Context, mirrorPath string) ([]Place, erro
 		return nil, errors.New("recipes: there are no places in etcd's layout")
 	}
 	// One range covers the holders and, after them, the queue.
-	resp, err := p.query(ctx, "places of", clientv3.OpGet(p.path+holdersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p.path+queueDir))))
+	resp, err := p.query(ctx, "places of", clientv3.OpGet(p.path+keys.HoldersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(p.path+keys.QueueDir))))
 	if err != nil {
 		return nil, err
 	}
@@ -88,17 +91,14 @@ func (p contended) places(ctx context.Context, mirrorPath string) ([]Place, erro
 		}
 	}
 	places := buildPlaces(resp.Responses[0].GetResponseRange().GetKvs(), inEtcd)
-	if err := confirmHolders(ctx, p.session.read, lockName(p.path), places, resp.Header.Revision); err != nil {
+	if err := confirmHolders(ctx, p.session.read, keys.Name(p.path), places, resp.Header.Revision); err != nil {
 		return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
 	}
 	return places, nil
 }
 
-// lockName returns the name in a path of recipes' own layout.
-func lockName(path string) string { return nameOf(path[strings.LastIndexByte(path, '/')+1:]) }
-
 // readEtcdPlaces reads the keys of the places in one of etcd's queues, as of a revision.
-func readEtcdPlaces(ctx context.Context, read reader, path string, at int64) ([]*mvccpb.KeyValue, error) {
+func readEtcdPlaces(ctx context.Context, read txn.Reader, path string, at int64) ([]*mvccpb.KeyValue, error) {
 	kvs, err := readAllContenders(ctx, read, path, at)
 	return slices.DeleteFunc(kvs, func(kv *mvccpb.KeyValue) bool { return !isEtcdLock(etcdPlace(kv)) }), err
 }
@@ -108,7 +108,7 @@ func readEtcdPlaces(ctx context.Context, read reader, path string, at int64) ([]
 func buildPlaces(kvs, inEtcd []*mvccpb.KeyValue) []Place {
 	attempts := make(map[string]*Place)
 	for _, kv := range kvs {
-		_, dir, attempt, suffix, ok := parseKey(string(kv.Key))
+		_, dir, attempt, suffix, ok := keys.Parse(string(kv.Key))
 		if !ok {
 			continue
 		}
@@ -127,7 +127,7 @@ func buildPlaces(kvs, inEtcd []*mvccpb.KeyValue) []Place {
 		}
 	}
 	for _, kv := range inEtcd {
-		if _, lease, attempt, _ := splitEtcdKey(string(kv.Key)); attempts[cmp.Or(attempt, leaseAttempt(lease))] == nil {
+		if _, lease, attempt, _ := keys.SplitEtcd(string(kv.Key)); attempts[cmp.Or(attempt, keys.LeaseAttempt(lease))] == nil {
 			places = append(places, etcdPlace(kv))
 		}
 	}
@@ -144,50 +144,30 @@ func sortPlaces(places []Place) {
 	})
 }
 
-// parseKey splits the key of a place, or a key below it: then suffix is not empty.
-func parseKey(key string) (path, dir, attempt, suffix string, ok bool) {
-	for _, dir := range []string{writersDir, readersDir, holdersDir, queueDir} {
-		at := strings.LastIndex(key, dir)
-		if at < 0 {
-			continue
-		}
-		if rest := key[at+len(dir):]; len(rest) >= 2*attemptBytes && isAttemptID(rest[:2*attemptBytes]) {
-			return key[:at], dir, rest[:2*attemptBytes], rest[2*attemptBytes:], true
-		}
-	}
-	return "", "", "", "", false
-}
-
-// splitKey splits the key of a place.
-func splitKey(key string) (path, dir, attempt string, ok bool) {
-	path, dir, attempt, below, ok := parseKey(key)
-	return path, dir, attempt, ok && below == ""
-}
-
 // add updates the place from the attempt's next key. So a writer's own key replaces the one that it has among the readers.
 func (p *Place) add(dir, suffix string, kv *mvccpb.KeyValue) {
 	p.order = min(p.order, kv.CreateRevision)
-	if dir != readersDir {
+	if dir != keys.ReadersDir {
 		p.Shared = false
 	}
 	switch suffix {
-	case aboutSuffix:
+	case keys.AboutSuffix:
 		p.readHolder(kv.Value)
-		if p.State == Holding && isPending(kv) {
+		if p.State == Holding && keys.IsPending(kv) {
 			p.State, p.order = Waiting, 0 // ahead of those in the queue
 		}
-	case askSuffix:
+	case keys.AskSuffix:
 		p.AskedBy = new(Holder)
 		_ = json.Unmarshal(kv.Value, p.AskedBy)
-	case delaySuffix:
+	case keys.DelaySuffix:
 		p.readHolder(kv.Value)
 		if p.State == Delayed {
-			p.Key = strings.TrimSuffix(string(kv.Key), delaySuffix)
+			p.Key = strings.TrimSuffix(string(kv.Key), keys.DelaySuffix)
 		}
 	case "":
 		p.Key, p.Revision, p.Lease = string(kv.Key), kv.CreateRevision, clientv3.LeaseID(kv.Lease)
 		p.State = Waiting
-		if dir == holdersDir {
+		if dir == keys.HoldersDir {
 			p.State = Holding
 		}
 		if !p.readHolder(kv.Value) {
@@ -205,7 +185,4 @@ func etcdPlace(kv *mvccpb.KeyValue) Place {
 }
 
 // isEtcdLock reports whether a place is only in the queue of etcd's locks.
-func isEtcdLock(p Place) bool {
-	_, lease, attempt, ok := splitEtcdKey(p.Key)
-	return ok && lease == p.Lease && p.Lease != clientv3.NoLease && (attempt == "" || isAttemptID(attempt))
-}
+func isEtcdLock(p Place) bool { return keys.IsEtcdKey(p.Key, p.Lease) }

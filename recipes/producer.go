@@ -10,9 +10,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Each item gets the number after that in lastKey, so of the transactions that have read the same number, only one succeeds.
+// Each item gets the number after that in keys.Last, so of the transactions that have read the same number, only one succeeds.
 // The calls of Put with one client therefore take turns, and those of different clients give way to each other. The call
 // that has the turn also puts the items of those behind it. Otherwise they would all wait for each slow answer in a row.
 
@@ -146,7 +147,7 @@ func (p *producer) try(ctx context.Context, q *Queue, end *queueEnd) (moved *que
 	}
 
 	// The request is hedged, because other calls wait for it. At most one copy can succeed.
-	resp, repeated, err := sendHedged(q.session.client)(ctx, next.transaction)
+	resp, repeated, err := txn.Hedged(q.session.client)(ctx, next.Txn)
 	if repeated || err != nil && storeerr.MayHaveApplied(err) {
 		p.ambiguous = next // etcd may have applied even what it refuses for lack of space
 		p.inFlight = p.inFlight || repeated || !storeerr.IsPermanent(err)
@@ -155,7 +156,7 @@ func (p *producer) try(ctx context.Context, q *Queue, end *queueEnd) (moved *que
 		return nil, err
 	}
 	if !resp.Succeeded {
-		return &queueEnd{keyOf(resp, 0), resp.Header.Revision}, nil
+		return &queueEnd{txn.Key(resp, 0), resp.Header.Revision}, nil
 	}
 	p.finish(next, nil)
 	return nil, nil

@@ -12,6 +12,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // awaitPutCalls returns once n calls of Put wait for their result.
@@ -62,7 +64,7 @@ func TestNextPutContinuesAnAmbiguousBatch(t *testing.T) {
 						if err != nil {
 							f.Error(err)
 						}
-						items[i] = q.path + itemsDir + item
+						items[i] = q.path + keys.ItemsDir + item
 					})
 				}
 				calls.Wait()
@@ -70,7 +72,7 @@ func TestNextPutContinuesAnAmbiguousBatch(t *testing.T) {
 					f.Errorf("the call that gave up returned %v", err)
 				}
 
-				keys := f.below(q.path + itemsDir)
+				keys := f.below(q.path + keys.ItemsDir)
 				isMissing := func(item string) bool { return !slices.Contains(keys, item) }
 				if len(keys) != others+1 || slices.ContainsFunc(items, isMissing) {
 					f.Errorf("the queue has\n%s\nbut the calls have put\n%s", strings.Join(keys, "\n"), strings.Join(items, "\n"))
@@ -124,7 +126,7 @@ func TestPutGetsNoRefusalOfAnotherItem(t *testing.T) {
 			})
 		}
 		calls.Wait()
-		if keys := f.below(q.path + itemsDir); len(keys) != len(values)-1 {
+		if keys := f.below(q.path + keys.ItemsDir); len(keys) != len(values)-1 {
 			f.Errorf("the queue has %q, want all items but the large one", keys)
 		}
 	})

@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/contexts"
 )
 
 // SessionProvider has a session that comes back after an outage: it opens one on demand, and another one after each
@@ -37,7 +39,7 @@ func (p *SessionProvider) Session(ctx context.Context) (*Session, error) {
 		return s, nil
 	}
 
-	ctx, stop := join(ctx, p.ctx)
+	ctx, stop := contexts.Merge(ctx, p.ctx)
 	defer stop()
 	if err := p.awaitTurn(ctx); err != nil {
 		return nil, err

@@ -16,6 +16,8 @@ import (
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // DefaultQueuePrefix is the default of QueueOptions.Prefix.
@@ -85,21 +87,12 @@ func NewQueue(s *Session, name string, o *QueueOptions) *Queue {
 	return q
 }
 
-// The keys of a queue. Items are numbered as they arrive, so their keys have their order; lastKey has the number of the
-// youngest. The key of a claim is below the item's name and exists beside the holder's key. Each claim has its own
-// name, so removing a claim that is gone never removes another consumer's.
-const (
-	itemsDir  = "/items/"
-	claimsDir = "/claims/"
-	lastKey   = "/last"
-)
-
 // ErrNotQueue means that the path of a queue is in use for something else.
 var ErrNotQueue = errors.New("recipes: not a queue")
 
 // Len counts the items that are not acknowledged.
 func (q *Queue) Len(ctx context.Context) (items int64, err error) {
-	resp, err := q.query(ctx, "length of", clientv3.OpGet(q.path+itemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	resp, err := q.query(ctx, "length of", clientv3.OpGet(q.path+keys.ItemsDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
 	if err != nil {
 		return 0, err
 	}
@@ -144,7 +137,7 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 	if err != nil {
 		return nil, err
 	}
-	var granted Holder
+	var granted keys.Holder
 	_ = json.Unmarshal([]byte(p.holding.value), &granted) // only this package writes it, under the attempt's own name
 	p.holding.alsoRemove(claims.claimOf(granted.Item))
 	d := &Delivery{Hold: newHold(p.holding, fence.Exclusive, p.holding.revision, nil), queue: q, Item: granted.Item, claiming: ctx, uncounted: claims.uncounted}
@@ -162,7 +155,7 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 func (q *Queue) acquireItem(ctx context.Context, onlyIfThere bool) (*grantRequest, *itemGranter, error) {
 	acquire := func(ctx context.Context, uncounted bool) (*grantRequest, *itemGranter, error) {
 		who := q.holder()
-		claims := &itemGranter{Queue: q, who: who, claim: newAttemptID(), limit: firstItems, uncounted: uncounted}
+		claims := &itemGranter{Queue: q, who: who, claim: keys.NewAttempt(), limit: firstItems, uncounted: uncounted}
 		p := &grantRequest{contended: &q.contended, granter: claims, value: who.String()}
 		return p, claims, p.acquire(ctx, onlyIfThere)
 	}
@@ -182,7 +175,7 @@ const firstItems = 16
 // itemGranter grants the oldest item that nobody has claimed.
 type itemGranter struct {
 	*Queue
-	who       Holder
+	who       keys.Holder
 	claim     string // the name of its claims
 	limit     int64
 	uncounted bool // see acquireItem
@@ -190,29 +183,29 @@ type itemGranter struct {
 
 func (a *itemGranter) reads() []clientv3.Op {
 	return []clientv3.Op{
-		clientv3.OpGet(a.path+itemsDir, clientv3.WithPrefix(), clientv3.WithLimit(a.limit), clientv3.WithKeysOnly()),
-		clientv3.OpGet(a.path+claimsDir, clientv3.WithPrefix(), clientv3.WithKeysOnly()),
+		clientv3.OpGet(a.path+keys.ItemsDir, clientv3.WithPrefix(), clientv3.WithLimit(a.limit), clientv3.WithKeysOnly()),
+		clientv3.OpGet(a.path+keys.ClaimsDir, clientv3.WithPrefix(), clientv3.WithKeysOnly()),
 	}
 }
 
 // freed returns a range that covers the claims and, after them, the items.
 func (a *itemGranter) freed() (from, to string) {
-	return a.path + claimsDir, clientv3.GetPrefixRangeEnd(a.path + itemsDir)
+	return a.path + keys.ClaimsDir, clientv3.GetPrefixRangeEnd(a.path + keys.ItemsDir)
 }
 
 func (a *itemGranter) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, error) {
 	items := read[0].GetResponseRange()
 	claimed := make(map[string]bool)
 	for _, kv := range read[1].GetResponseRange().GetKvs() {
-		item, _, _ := strings.Cut(string(kv.Key[len(a.path+claimsDir):]), "/")
+		item, _, _ := strings.Cut(string(kv.Key[len(a.path+keys.ClaimsDir):]), "/")
 		claimed[item] = true
 	}
 	for _, kv := range items.GetKvs() {
 		who := a.who
-		who.Item = string(kv.Key[len(a.path+itemsDir):])
+		who.Item = string(kv.Key[len(a.path+keys.ItemsDir):])
 		if !claimed[who.Item] {
 			g := &grant{
-				when:     []clientv3.Cmp{unchanged(kv), absent(a.path + claimsDir + who.Item + "/").WithPrefix()},
+				when:     []clientv3.Cmp{txn.Unchanged(kv), txn.Absent(a.path + keys.ClaimsDir + who.Item + "/").WithPrefix()},
 				value:    who.String(),
 				extraKey: a.claimOf(who.Item),
 			}
@@ -229,4 +222,6 @@ func (a *itemGranter) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, er
 	return nil, ErrLocked
 }
 
-func (a *itemGranter) claimOf(item string) string { return a.path + claimsDir + item + "/" + a.claim }
+func (a *itemGranter) claimOf(item string) string {
+	return a.path + keys.ClaimsDir + item + "/" + a.claim
+}

@@ -11,6 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 func (f *fixture) workQueue(s *Session) *Queue {
@@ -97,7 +99,7 @@ func TestConsumersWaitInTurn(t *testing.T) {
 			d, err := q.Claim(t.Context())
 			done <- claimed{who, d, err}
 		}()
-		f.awaitKeys(q.path+queueDir, who+1)
+		f.awaitKeys(q.path+keys.QueueDir, who+1)
 	}
 	for want := range 2 {
 		f.put(q, fmt.Sprint(want))
@@ -251,7 +253,7 @@ func (f *fixture) endRetryDelay(q *Queue) {
 	if _, err := q.TryClaim(f.Context()); !errors.Is(err, ErrLocked) {
 		f.Fatalf("TryClaim within the retry delay: %v, want ErrLocked", err)
 	}
-	claims, err := f.client.Get(f.Context(), q.path+claimsDir, clientv3.WithPrefix())
+	claims, err := f.client.Get(f.Context(), q.path+keys.ClaimsDir, clientv3.WithPrefix())
 	if err != nil || len(claims.Kvs) != 1 {
 		f.Fatalf("the claims are %v, %v, want one", claims, err)
 	}

@@ -12,6 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // ErrInDoubt is the error of Queue.Put when it is unknown whether the item was put: the reply was lost, and the store has
@@ -22,7 +24,7 @@ var ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
 // with the same client queue inside the process, and share commits. Put retries transient failures until ctx ends, and
 // puts the item only once. After ErrInDoubt, and when ctx ends, the item may have been put.
 func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) {
-	call := &putCall{newItem: newItem{name: newAttemptID(), value: string(value)}}
+	call := &putCall{newItem: newItem{name: keys.NewAttempt(), value: string(value)}}
 	if err := q.session.checkValue(call.value); err != nil {
 		return "", err
 	}
@@ -39,13 +41,13 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 	return call.item, nil
 }
 
-// wasPut finds out whether an ambiguous transaction was applied. lastKey has changed since, at the latest with the
+// wasPut finds out whether an ambiguous transaction was applied. keys.Last has changed since, at the latest with the
 // revision changed. So some item got its first number, and the name tells whether that is its own. If a consumer has
 // removed it, the history still has it.
 func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, error) {
 	number, _, _ := strings.Cut(a.items[0], "-")
 	named := func(revision int64) (*clientv3.GetResponse, error) {
-		return q.session.hedgedGet(ctx, q.path+itemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithRev(revision))
+		return q.session.hedgedGet(ctx, q.path+keys.ItemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithRev(revision))
 	}
 	resp, err := named(0)
 	if err == nil && len(resp.Kvs) == 0 {
@@ -59,14 +61,14 @@ func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, 
 	case err != nil:
 		return false, err
 	}
-	return string(resp.Kvs[0].Key) == q.path+itemsDir+a.items[0], nil
+	return string(resp.Kvs[0].Key) == q.path+keys.ItemsDir+a.items[0], nil
 }
 
-// firstChange returns the first revision that has changed lastKey since a was read. It is changed at the latest.
+// firstChange returns the first revision that has changed keys.Last since a was read. It is changed at the latest.
 func (q *Queue) firstChange(ctx context.Context, a *appendTxn, changed int64) (int64, error) {
 	for unchanged := a.read; changed-unchanged > 1; {
 		middle := unchanged + (changed-unchanged)/2
-		resp, err := q.session.hedgedGet(ctx, q.path+lastKey, clientv3.WithRev(middle))
+		resp, err := q.session.hedgedGet(ctx, q.path+keys.Last, clientv3.WithRev(middle))
 		if err != nil {
 			return 0, err
 		}
@@ -84,20 +86,20 @@ type newItem struct{ name, value string }
 
 // appendTxn is a transaction that puts items at the end of a queue, unless another one comes first.
 type appendTxn struct {
-	transaction
+	txn.Txn
 	items []string // their names in the queue
-	last  int64    // the mod revision of lastKey that it compares
-	read  int64    // the revision at which lastKey had that
+	last  int64    // the mod revision of keys.Last that it compares
+	read  int64    // the revision at which keys.Last had that
 }
 
-// queueEnd is the answer to a read of lastKey.
+// queueEnd is the answer to a read of keys.Last.
 type queueEnd struct {
 	last     *mvccpb.KeyValue // nil in a new queue
 	revision int64
 }
 
 func (q *Queue) readEnd(ctx context.Context) (*queueEnd, error) {
-	resp, err := q.session.hedgedGet(ctx, q.path+lastKey)
+	resp, err := q.session.hedgedGet(ctx, q.path+keys.Last)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +119,7 @@ func (q *Queue) nextItem(ctx context.Context, name, value string) (*appendTxn, e
 	return q.appendAt(end, newItem{name, value})
 }
 
-// appendAt returns the transaction that puts items at the end that was read. If that has moved, it reads lastKey again.
+// appendAt returns the transaction that puts items at the end that was read. If that has moved, it reads keys.Last again.
 func (q *Queue) appendAt(end *queueEnd, items ...newItem) (_ *appendTxn, err error) {
 	a, number := &appendTxn{read: end.revision}, uint64(0)
 	if kv := end.last; kv != nil {
@@ -127,14 +129,14 @@ func (q *Queue) appendAt(end *queueEnd, items ...newItem) (_ *appendTxn, err err
 		a.last = kv.ModRevision
 	}
 
-	a.when = []clientv3.Cmp{modifiedAt(q.path+lastKey, a.last)}
-	a.then = []clientv3.Op{clientv3.OpPut(q.path+lastKey, strconv.FormatUint(number+uint64(len(items)), 10))}
+	a.If = []clientv3.Cmp{txn.ModifiedAt(q.path+keys.Last, a.last)}
+	a.Then = []clientv3.Op{clientv3.OpPut(q.path+keys.Last, strconv.FormatUint(number+uint64(len(items)), 10))}
 	for _, item := range items {
 		number++
 		name := fmt.Sprintf("%020d-%s", number, item.name)
 		a.items = append(a.items, name)
-		a.then = append(a.then, clientv3.OpPut(q.path+itemsDir+name, item.value))
+		a.Then = append(a.Then, clientv3.OpPut(q.path+keys.ItemsDir+name, item.value))
 	}
-	a.otherwise = []clientv3.Op{clientv3.OpGet(q.path + lastKey)}
+	a.Else = []clientv3.Op{clientv3.OpGet(q.path + keys.Last)}
 	return a, nil
 }

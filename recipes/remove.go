@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // removeFunc is entry.remove, or what replaces it.
@@ -17,9 +18,9 @@ type removeFunc func(context.Context) (held bool, err error)
 // remove deletes e permanently. held reports whether e existed with its revision, or may have. remove can be repeated,
 // also concurrently.
 func (e *entry) remove(ctx context.Context) (held bool, err error) {
-	t := transaction{then: e.deletes()}
+	t := txn.Txn{Then: e.deletes()}
 	if !e.ambiguous() && e.revision != 0 { // else the key may have an unknown revision, and only e uses the name
-		t.when = []clientv3.Cmp{e.guard()}
+		t.If = []clientv3.Cmp{e.guard()}
 	}
 	resp, earlier, err := e.commitRemoval(ctx, t)
 	switch {
@@ -38,12 +39,12 @@ func (e *entry) remove(ctx context.Context) (held bool, err error) {
 
 // commitRemoval commits a transaction that removes e if it succeeds. It adds the tombstone if a creation is ambiguous.
 // earlier reports whether another such transaction may have been applied.
-func (e *entry) commitRemoval(ctx context.Context, t transaction) (resp *clientv3.TxnResponse, earlier bool, err error) {
+func (e *entry) commitRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.TxnResponse, earlier bool, err error) {
 	if !e.ambiguous() || e.inEtcdLayout() {
 		return e.sendRemoval(ctx, t)
 	}
 	withTombstone := t
-	withTombstone.then = append(slices.Clip(t.then), e.session.put(e.tombstone(), ""))
+	withTombstone.Then = append(slices.Clip(t.Then), e.session.put(e.tombstone(), ""))
 	resp, earlier, err = e.sendRemoval(coordv1.WithReserve(ctx), withTombstone)
 	if !coordv1.LacksSpace(err) {
 		if err == nil && resp.Succeeded {
@@ -58,19 +59,19 @@ func (e *entry) commitRemoval(ctx context.Context, t transaction) (resp *clientv
 		return nil, earlier, err
 	}
 	e.noTombstone.Store(true)
-	t.when = append(slices.Clip(t.when), clientv3.Compare(clientv3.CreateRevision(e.key), "<", now.Header.Revision+1))
+	t.If = append(slices.Clip(t.If), clientv3.Compare(clientv3.CreateRevision(e.key), "<", now.Header.Revision+1))
 	return e.sendRemoval(ctx, t)
 }
 
 // sendRemoval is one hedged try of commitRemoval.
-func (e *entry) sendRemoval(ctx context.Context, t transaction) (resp *clientv3.TxnResponse, earlier bool, err error) {
+func (e *entry) sendRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.TxnResponse, earlier bool, err error) {
 	earlier = e.removing.Swap(true)
 	var copied atomic.Bool
 	resp, err = hedge(ctx, e.session, func(ctx context.Context, first bool) (*clientv3.TxnResponse, error) {
 		if !first {
 			copied.Store(true)
 		}
-		return t.commit(ctx, e.session.client)
+		return t.Commit(ctx, e.session.client)
 	})
 	if err == nil {
 		e.lastHeader.Store(resp.Header)
@@ -92,7 +93,7 @@ func (e *entry) deletes() []clientv3.Op {
 	if !e.inEtcdLayout() { // there, keys of other attempts may begin with e.key
 		opts = append(opts, clientv3.WithPrefix())
 	}
-	return append([]clientv3.Op{clientv3.OpDelete(e.key, opts...)}, deletePrefixes(e.relatedKeys...)...)
+	return append([]clientv3.Op{clientv3.OpDelete(e.key, opts...)}, txn.DeletePrefixes(e.relatedKeys...)...)
 }
 
 // removeRest deletes e's remaining keys when somebody else has deleted its key.
@@ -103,6 +104,6 @@ func (e *entry) removeRest(ctx context.Context) error {
 	} else if len(rest) == 0 || e.session.attached { // all attempts of an attached lease share these keys
 		return nil
 	}
-	_, err := e.session.hedged(ctx, transaction{then: deletePrefixes(rest...)})
+	_, err := e.session.hedged(ctx, txn.Txn{Then: txn.DeletePrefixes(rest...)})
 	return err
 }

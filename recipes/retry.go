@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -22,7 +23,7 @@ import (
 func (s *Session) perform(ctx context.Context, what string, call func(context.Context) error) error {
 	err := errors.Join(s.Valid(), ctx.Err())
 	if err == nil {
-		joined, stop := join(ctx, s.ctx)
+		joined, stop := contexts.Merge(ctx, s.ctx)
 		defer stop()
 		err = call(joined)
 	}
@@ -205,49 +206,3 @@ const (
 	maxRequestTimeout      = 5 * time.Second
 	attachedRequestTimeout = time.Hour
 )
-
-// closingTimeout is how long the steps that finish work continue after their caller was told to stop. It covers the
-// election of a leader and several tries.
-const closingTimeout = 10 * time.Second
-
-// closing returns the context for steps that finish what a call has begun. It ends closingTimeout after ctx.
-func closing(ctx context.Context) (context.Context, context.CancelFunc) {
-	return outlast(ctx, closingTimeout)
-}
-
-// cleanupGrace is how long a cleanup delays a caller whose context has ended. A store that answers needs less.
-const cleanupGrace = time.Second
-
-// cleanupContext returns the context for a cleanup that the end of the lease would do as well. It lasts closingTimeout,
-// but ends cleanupGrace after ctx.
-func cleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, stop := outlast(ctx, cleanupGrace)
-	ctx, cancel := context.WithTimeout(ctx, closingTimeout)
-	return ctx, func() {
-		cancel()
-		stop()
-	}
-}
-
-// outlast returns a context that ends d after ctx, or d from now if ctx has ended.
-func outlast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		retry.Sleep(longer, d)
-		cancel(context.DeadlineExceeded)
-	})
-	return longer, func() {
-		stop()
-		cancel(context.Canceled)
-	}
-}
-
-// join returns a copy of ctx that also ends when other does, then with the cause of other.
-func join(ctx, other context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
-	return ctx, func() {
-		stop()
-		cancel(context.Canceled)
-	}
-}

@@ -8,30 +8,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
-)
-
-// The keys of a double barrier, behind its path.
-const (
-	roundKey  = "/round"
-	roundsDir = "/g/"
-)
-
-// roundDir returns the directory of a round, with its last slash.
-func roundDir(path string, generation int64) string {
-	return fmt.Sprintf("%s%s%016x/", path, roundsDir, generation)
-}
-
-// Below a round's directory are the keys of its parties and its outcome.
-const (
-	memberDir  = "m/"
-	outcomeKey = "outcome"
-)
-
-// The outcomes of a round, as values of its outcome key. A round gets at most one outcome: the transaction that writes
-// it deletes the round's key that it compares.
-const (
-	roundReady  = "ready"
-	roundBroken = "broken"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Round is one party's participation in a round of a DoubleBarrier. It is safe for concurrent use.
@@ -50,8 +28,8 @@ type Round struct {
 }
 
 func (b *DoubleBarrier) newRound(generation int64, attempt string) *Round {
-	dir := roundDir(b.path, generation)
-	return &Round{barrier: b, session: b.session, generation: generation, dir: dir, member: dir + memberDir + attempt}
+	dir := keys.RoundDir(b.path, generation)
+	return &Round{barrier: b, session: b.session, generation: generation, dir: dir, member: dir + keys.PartiesDir + attempt}
 }
 
 // Generation is the same for all parties of the round, and greater for later rounds of the barrier.
@@ -61,7 +39,7 @@ func (r *Round) isIn() bool { return r.revision != 0 }
 
 // gathering is the condition that the round has not ended.
 func (r *Round) gathering() clientv3.Cmp {
-	return createdAt(r.barrier.roundKey(), r.generation)
+	return txn.CreatedAt(r.barrier.roundKey(), r.generation)
 }
 
 // notFull compares that fewer than all parties have entered. The key's version is one higher than their number, because
@@ -76,11 +54,11 @@ func (r *Round) enter(ctx context.Context) error {
 	r.sent = true
 	b, round := r.barrier, clientv3.OpGet(r.barrier.roundKey())
 	resp, err := b.session.transact(ctx,
-		[]clientv3.Cmp{r.gathering(), r.notFull(), absent(r.member)},
+		[]clientv3.Cmp{r.gathering(), r.notFull(), txn.Absent(r.member)},
 		[]clientv3.Op{
-			round, clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithCountOnly()),
+			round, clientv3.OpGet(r.dir+keys.PartiesDir, clientv3.WithPrefix(), clientv3.WithCountOnly()),
 			clientv3.OpPut(r.barrier.roundKey(), fmt.Sprint(b.parties)),
-			b.session.put(r.member, toJSON(partyEntry{Holder: b.session.holder(b.reason), Confirms: true})),
+			b.session.put(r.member, keys.JSON(keys.PartyValue{Holder: b.session.holder(b.reason), Confirms: true})),
 		},
 		[]clientv3.Op{clientv3.OpGet(r.member)})
 	if err != nil {
@@ -88,16 +66,13 @@ func (r *Round) enter(ctx context.Context) error {
 	}
 	if resp.Succeeded {
 		r.revision = resp.Header.Revision
-		r.stale = entered(keyOf(resp, 0)) != resp.Responses[1].GetResponseRange().Count
-	} else if found := keyOf(resp, 0); found != nil {
+		r.stale = keys.Entered(txn.Key(resp, 0)) != resp.Responses[1].GetResponseRange().Count
+	} else if found := txn.Key(resp, 0); found != nil {
 		r.revision = found.CreateRevision
 	}
 	r.sent = r.isIn()
 	return nil
 }
-
-// entered returns how many parties have entered, from the version of the round's key.
-func entered(round *mvccpb.KeyValue) int64 { return round.GetVersion() - 1 }
 
 // roundState is the state of a round in one snapshot of the store.
 type roundState struct {
@@ -111,11 +86,11 @@ type roundState struct {
 func (r *Round) read(ctx context.Context) (now roundState, err error) {
 	var still []clientv3.Cmp
 	if r.isIn() {
-		still = append(still, createdAt(r.member, r.revision))
+		still = append(still, txn.CreatedAt(r.member, r.revision))
 	}
 	resp, err := r.session.transact(ctx, still, []clientv3.Op{
-		clientv3.OpGet(r.barrier.roundKey()), clientv3.OpGet(r.dir + outcomeKey),
-		clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix()),
+		clientv3.OpGet(r.barrier.roundKey()), clientv3.OpGet(r.dir + keys.Outcome),
+		clientv3.OpGet(r.dir+keys.PartiesDir, clientv3.WithPrefix()),
 	}, nil)
 	if err != nil {
 		return now, err
@@ -123,11 +98,11 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 	if !resp.Succeeded {
 		return now, r.barrier.lost()
 	}
-	now.revision, now.round = resp.Header.Revision, keyOf(resp, 0)
+	now.revision, now.round = resp.Header.Revision, txn.Key(resp, 0)
 	if now.round.GetCreateRevision() != r.generation {
 		now.round = nil
 	}
-	now.outcome = string(keyOf(resp, 1).GetValue())
+	now.outcome = string(txn.Key(resp, 1).GetValue())
 	now.members = resp.Responses[2].GetResponseRange().Kvs
 	return now, nil
 }
@@ -137,7 +112,7 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 func (r *Round) await(ctx context.Context) (_ *Round, err error) {
 	w := &roundWatch{Round: r}
 	err = r.session.follow(ctx, r.dir, w.poll, w.apply, clientv3.WithPrefix())
-	if err == nil && r.isIn() && r.outcome != roundReady {
+	if err == nil && r.isIn() && r.outcome != keys.RoundReady {
 		_, err = r.exit(ctx)
 	}
 	if err == nil {
@@ -147,7 +122,7 @@ func (r *Round) await(ctx context.Context) (_ *Round, err error) {
 	case err != nil:
 		r.abandon()
 		return nil, err
-	case r.isIn() && r.outcome == roundReady:
+	case r.isIn() && r.outcome == keys.RoundReady:
 		return r, nil
 	case r.isIn() && !r.stale:
 		return nil, ErrBarrierBroken
@@ -157,17 +132,17 @@ func (r *Round) await(ctx context.Context) (_ *Round, err error) {
 
 // ending returns the operations that end the gathering with an outcome.
 func (r *Round) ending(outcome string) []clientv3.Op {
-	return []clientv3.Op{clientv3.OpDelete(r.barrier.roundKey()), clientv3.OpPut(r.dir+outcomeKey, outcome)}
+	return []clientv3.Op{clientv3.OpDelete(r.barrier.roundKey()), clientv3.OpPut(r.dir+keys.Outcome, outcome)}
 }
 
 // breakUp breaks the round, and reports whether this call did so. If the conditions do not hold, another party ends it,
 // and the watch shows that.
 func (r *Round) breakUp(ctx context.Context, conditions ...clientv3.Cmp) (done bool, err error) {
-	resp, err := r.session.transact(coordv1.WithReserve(ctx), append(conditions, r.gathering()), r.ending(roundBroken), nil)
+	resp, err := r.session.transact(coordv1.WithReserve(ctx), append(conditions, r.gathering()), r.ending(keys.RoundBroken), nil)
 	if err != nil || !resp.Succeeded {
 		return false, err
 	}
-	r.outcome = roundBroken
+	r.outcome = keys.RoundBroken
 	return true, nil
 }
 
@@ -179,7 +154,7 @@ func (r *Round) refuse(ctx context.Context) error {
 		return err
 	}
 	if len(now.members) == 0 {
-		_, err := r.breakUp(ctx, unchanged(now.round))
+		_, err := r.breakUp(ctx, txn.Unchanged(now.round))
 		return err
 	}
 	return fmt.Errorf("%w: %s, not %d", ErrPartiesDiffer, now.round.Value, r.barrier.parties)
@@ -187,11 +162,11 @@ func (r *Round) refuse(ctx context.Context) error {
 
 // exit deletes the party's key and reports whether it was the last. The last one deletes all that remains of the round.
 func (r *Round) exit(ctx context.Context) (last bool, err error) {
-	members := r.dir + memberDir
+	members := r.dir + keys.PartiesDir
 	resp, err := r.session.transact(ctx,
 		[]clientv3.Cmp{
-			absent(members).WithRange(r.member),
-			absent(r.member + "\x00").WithRange(clientv3.GetPrefixRangeEnd(members)),
+			txn.Absent(members).WithRange(r.member),
+			txn.Absent(r.member + "\x00").WithRange(clientv3.GetPrefixRangeEnd(members)),
 		},
 		[]clientv3.Op{clientv3.OpDelete(r.dir, clientv3.WithPrefix())}, []clientv3.Op{clientv3.OpDelete(r.member)})
 	return err == nil && resp.Succeeded, err
@@ -237,15 +212,15 @@ func (r *Round) leave(ctx context.Context) error {
 	var behind int64 // parties that have not left
 	cleared := false // by the last party
 	poll := func(ctx context.Context) (revision int64, done bool, err error) {
-		resp, err := r.session.read(ctx, clientv3.OpGet(r.dir+outcomeKey), clientv3.OpGet(r.dir+memberDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
+		resp, err := r.session.read(ctx, clientv3.OpGet(r.dir+keys.Outcome), clientv3.OpGet(r.dir+keys.PartiesDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
 		if err != nil {
 			return 0, false, err
 		}
-		cleared, behind = keyOf(resp, 0) == nil, resp.Responses[1].GetResponseRange().Count
+		cleared, behind = txn.Key(resp, 0) == nil, resp.Responses[1].GetResponseRange().Count
 		return resp.Header.Revision, cleared || behind == 0, nil
 	}
 	apply := func(_ context.Context, deleted []*clientv3.Event) (done bool, err error) {
-		cleared, behind = mentions(deleted, r.dir+outcomeKey), behind-int64(len(deleted))
+		cleared, behind = mentions(deleted, r.dir+keys.Outcome), behind-int64(len(deleted))
 		return cleared || behind <= 0, nil
 	}
 	err := r.session.follow(ctx, r.dir, poll, apply, clientv3.WithPrefix(), clientv3.WithFilterPut())

@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 
@@ -10,6 +9,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // A party's key does not prove that the party is alive, because its lease outlasts a crash by the TTL. So a full round
@@ -19,29 +20,6 @@ import (
 //
 // Parties of earlier releases do not confirm, and count as confirmed. They take each deletion below the round's
 // directory for a party that has left, which is why a confirmation has no key of its own.
-
-// partyEntry is the value of a party's key.
-type partyEntry struct {
-	Holder
-	Confirms bool `json:"confirms,omitempty"` // earlier releases do not set it
-}
-
-// parsePartyEntry returns the zero partyEntry for a value that this package has not written.
-func parsePartyEntry(kv *mvccpb.KeyValue) partyEntry {
-	var entry partyEntry
-	if err := json.Unmarshal(kv.Value, &entry); err != nil {
-		return partyEntry{}
-	}
-	return entry
-}
-
-// confirmedVersion returns the version from which the party's key counts as confirmed.
-func (e partyEntry) confirmedVersion() int64 {
-	if e.Confirms {
-		return 2
-	}
-	return 1
-}
 
 // roundWatch follows a round until it has an outcome, for a party that has entered it or found it full.
 type roundWatch struct {
@@ -61,8 +39,8 @@ func (w *roundWatch) poll(ctx context.Context) (revision int64, done bool, err e
 	case now.outcome != "":
 		w.outcome, done = now.outcome, true
 	case now.round == nil: // the last party left and cleared the outcome, or somebody deleted the keys
-		w.outcome, done = roundBroken, true
-	case entered(now.round) != int64(len(now.members)): // a party that entered is gone
+		w.outcome, done = keys.RoundBroken, true
+	case keys.Entered(now.round) != int64(len(now.members)): // a party that entered is gone
 		done, err = w.breakUp(ctx)
 	default:
 		done, err = w.confirmIfFull(ctx)
@@ -76,14 +54,14 @@ func (w *roundWatch) apply(ctx context.Context, changes []*clientv3.Event) (done
 	for _, ev := range changes {
 		key, deleted := string(ev.Kv.Key), ev.Type == clientv3.EventTypeDelete
 		switch {
-		case key == w.dir+outcomeKey && !deleted:
+		case key == w.dir+keys.Outcome && !deleted:
 			w.outcome = string(ev.Kv.Value)
 			return true, nil
 		case key == w.member && deleted:
 			return false, w.barrier.lost()
 		case deleted:
 			died = true
-		case ev.IsCreate() && strings.HasPrefix(key, w.dir+memberDir):
+		case ev.IsCreate() && strings.HasPrefix(key, w.dir+keys.PartiesDir):
 			w.members, joined = append(w.members, ev.Kv), true
 		}
 	}
@@ -115,14 +93,14 @@ func (w *roundWatch) confirmIfFull(ctx context.Context) (opened bool, err error)
 	var othersConfirmed []clientv3.Cmp
 	for _, kv := range w.members {
 		if key := string(kv.Key); key != w.member {
-			version := parsePartyEntry(kv).confirmedVersion()
+			version := keys.ParsePartyValue(kv).ConfirmedVersion()
 			othersConfirmed = append(othersConfirmed, clientv3.Compare(clientv3.Version(key), ">", version-1))
 		}
 	}
 	confirm := clientv3.OpPut(w.member, "", clientv3.WithIgnoreValue(), clientv3.WithIgnoreLease())
-	open := clientv3.OpTxn(othersConfirmed, w.ending(roundReady), nil)
+	open := clientv3.OpTxn(othersConfirmed, w.ending(keys.RoundReady), nil)
 
-	stillIn := []clientv3.Cmp{w.gathering(), createdAt(w.member, w.revision)}
+	stillIn := []clientv3.Cmp{w.gathering(), txn.CreatedAt(w.member, w.revision)}
 	resp, err := w.session.transact(coordv1.WithReserve(ctx), stillIn, []clientv3.Op{confirm, open}, nil)
 	if err != nil {
 		return false, err
@@ -130,6 +108,6 @@ func (w *roundWatch) confirmIfFull(ctx context.Context) (opened bool, err error)
 	if !resp.Succeeded || !resp.Responses[1].GetResponseTxn().GetSucceeded() {
 		return false, nil
 	}
-	w.outcome = roundReady
+	w.outcome = keys.RoundReady
 	return true, nil
 }

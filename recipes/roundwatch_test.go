@@ -9,6 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // awaitConfirmed returns once n parties have put their key again.
@@ -106,7 +108,7 @@ func TestResumedPartyConfirmsAFullRound(t *testing.T) {
 func TestPartyOfAnEarlierReleaseCountsAsConfirmed(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		b := f.double(f.session, 2)
-		earlier, err := b.gather(f.Context(), newAttemptID())
+		earlier, err := b.gather(f.Context(), keys.NewAttempt())
 		if err != nil {
 			f.Fatal(err)
 		}

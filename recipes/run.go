@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -45,7 +46,7 @@ const restartDelay = time.Second
 
 // runAndClose runs f and ends the session. It reports whether f ended because of a loss.
 func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Session) error) (lost bool, err error) {
-	inSession, stop := join(ctx, s.Context())
+	inSession, stop := contexts.Merge(ctx, s.Context())
 	defer stop()
 	defer s.Close() // also when f panics
 	err = f(inSession, s)

@@ -13,25 +13,15 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/schedule"
-)
-
-// A run is recorded when it has finished, and the store may be full by then. So a run writes its time before it begins,
-// together with a key that says that it is unfinished. If there is no space for that, the job does not begin. At the end
-// the time moves to ranKey. If there is no space for that, the deletion of unfinishedKey alone records the run.
-const (
-	ranKey        = "/ran" // below a lock's path: the scheduled time for which the job last ran
-	begunKey      = ranKey + "/begun"
-	unfinishedKey = ranKey + "/unfinished"
-	// Earlier releases leave these keys alone: their lists omit what begins with ranKey, and they delete only what is below it.
-	historyKey   = ranKey + "-history"
-	extraKey     = ranKey + "-extra"     // see extraRun
-	cancelledKey = ranKey + "-cancelled" // the due time of the run that CancelJob has last cancelled
 )
 
 // recordKeys returns all keys of the record of the job at a path.
 func recordKeys(path string) []string {
-	return []string{path + ranKey, path + begunKey, path + unfinishedKey, path + historyKey, path + extraKey, path + cancelledKey}
+	return []string{path + keys.Ran, path + keys.Begun, path + keys.Unfinished, path + keys.History, path + keys.Extra, path + keys.Cancelled}
 }
 
 // maxAhead is how far the time of the last run may be in the future of this host. Clocks differ, and a program may run a
@@ -55,7 +45,7 @@ var errNoRunOnce = errors.New("recipes: RunOnce needs an exclusive lock that is 
 // So if several programs call it with the time at which a job is due, one of them runs the job. The others wait until
 // that one has ended, and take over if it was interrupted.
 //
-// f has run once it returns, even with an error, unless its context has ended by then: because ctx has ended, as when
+// f has run once it returns, even with an error, unless its context has ended by Then: because ctx has ended, as when
 // the program is told to stop, or because the lock was lost. Then the error is ErrInterrupted, and the next caller runs
 // f. If f has done its work in spite of that, it can call Hold.SetLastRun itself. The next caller also runs f if the
 // lock is lost before the store has recorded the run. f does not begin while the store has no space for the record.
@@ -119,7 +109,7 @@ func (h *Hold) runIfDue(ctx context.Context, r *runRequest, f func(context.Conte
 	if !h.canRunJobs() {
 		return false, errNoRunOnce
 	}
-	held, stop := join(ctx, e.ctx)
+	held, stop := contexts.Merge(ctx, e.ctx)
 	defer stop()
 	r.host = e.session.host
 	begun, err := e.beginIfDue(held, r)
@@ -131,7 +121,7 @@ func (h *Hold) runIfDue(ctx context.Context, r *runRequest, f func(context.Conte
 		e.noteInterruption(ctx, begun.ended(resultOfInterruption(interrupted), nil))
 		return true, errors.Join(result, interrupted)
 	}
-	finishing, cancel := closing(held)
+	finishing, cancel := contexts.ForRelease(held)
 	defer cancel()
 	if !r.recordBy.IsZero() {
 		finishing, cancel = context.WithDeadline(finishing, r.recordBy)
@@ -161,7 +151,7 @@ func (e *entry) beginIfDue(ctx context.Context, r *runRequest) (*jobHistory, err
 		if err != nil {
 			return nil, err
 		}
-		if begun.isRunning() && string(record.history.GetValue()) == toJSON(begun) { // a copy of the last try was applied
+		if begun.isRunning() && string(record.history.GetValue()) == keys.JSON(begun) { // a copy of the last try was applied
 			return &begun, nil
 		}
 		history := record.settledHistory(func(attempt string) bool { return attempt == e.attempt() })
@@ -199,7 +189,7 @@ type jobRecord struct {
 
 func (r jobRecord) exists() bool { return cmp.Or(r.ran, r.begun, r.history, r.extra) != nil }
 
-func (o *object) readJobRecord(ctx context.Context, read reader) (jobRecord, error) {
+func (o *object) readJobRecord(ctx context.Context, read txn.Reader) (jobRecord, error) {
 	var gets []clientv3.Op
 	for _, key := range recordKeys(o.path) {
 		gets = append(gets, clientv3.OpGet(key))
@@ -216,15 +206,15 @@ func (o *object) readJobRecord(ctx context.Context, read reader) (jobRecord, err
 }
 
 // newJobRecord reads the keys of a job. With an error, the record only lacks the time of the last run.
-func newJobRecord(path string, keys map[string]*mvccpb.KeyValue) (jobRecord, error) {
+func newJobRecord(path string, byKey map[string]*mvccpb.KeyValue) (jobRecord, error) {
 	r := jobRecord{
 		path:       path,
-		ran:        keys[path+ranKey],
-		begun:      keys[path+begunKey],
-		unfinished: keys[path+unfinishedKey],
-		history:    keys[path+historyKey],
-		extra:      keys[path+extraKey],
-		cancelled:  keys[path+cancelledKey],
+		ran:        byKey[path+keys.Ran],
+		begun:      byKey[path+keys.Begun],
+		unfinished: byKey[path+keys.Unfinished],
+		history:    byKey[path+keys.History],
+		extra:      byKey[path+keys.Extra],
+		cancelled:  byKey[path+keys.Cancelled],
 	}
 	newest := r.ran
 	if r.unfinished == nil && r.begun.GetModRevision() >= r.ran.GetModRevision() {
@@ -247,12 +237,12 @@ func (r jobRecord) isDue(scheduled time.Time, tolerance time.Duration) (bool, er
 // beginRun writes the time of a run as unfinished. It compares the record, so that neither a late try nor one that
 // races with CancelJob changes anything.
 func (e *entry) beginRun(ctx context.Context, r jobRecord, scheduled time.Time, h jobHistory) (applied bool, err error) {
-	ran, begun := e.path+ranKey, e.path+begunKey
-	puts := []clientv3.Op{clientv3.OpPut(begun, timeText(scheduled)), clientv3.OpPut(e.path+unfinishedKey, ""), e.putHistory(h)}
+	ran, begun := e.path+keys.Ran, e.path+keys.Begun
+	puts := []clientv3.Op{clientv3.OpPut(begun, timeText(scheduled)), clientv3.OpPut(e.path+keys.Unfinished, ""), e.putHistory(h)}
 	if r.begun != nil && !r.last.IsZero() { // that key may be the only record of the last run
 		puts = append(puts, clientv3.OpPut(ran, timeText(r.last)))
 	}
-	when := []clientv3.Cmp{e.guard(), modifiedAt(ran, r.ran.GetModRevision()), modifiedAt(begun, r.begun.GetModRevision())}
+	when := []clientv3.Cmp{e.guard(), txn.ModifiedAt(ran, r.ran.GetModRevision()), txn.ModifiedAt(begun, r.begun.GetModRevision())}
 	return e.session.applyHedged(ctx, when, puts...)
 }
 
@@ -281,7 +271,7 @@ func (e *entry) finishRun(ctx context.Context, scheduled time.Time, ifSpace ...c
 
 // settleUpTo returns the operations after which the job at a path runs only for later times than last.
 func settleUpTo(path string, last time.Time) []clientv3.Op {
-	return append(deletePrefixes(path+ranKey+"/"), clientv3.OpPut(path+ranKey, timeText(last)))
+	return append(txn.DeletePrefixes(path+keys.Ran+"/"), clientv3.OpPut(path+keys.Ran, timeText(last)))
 }
 
 func (e *entry) recordRun(ctx context.Context, scheduled time.Time, ifSpace []clientv3.Op) error {
@@ -294,8 +284,8 @@ func (e *entry) recordRun(ctx context.Context, scheduled time.Time, ifSpace []cl
 	if !coordv1.LacksSpace(refusal) {
 		return refusal
 	}
-	thisRun := clientv3.Compare(clientv3.Value(e.path+begunKey), "=", text)
-	stored, err := e.session.applyHedged(ctx, []clientv3.Cmp{e.guard(), thisRun}, clientv3.OpDelete(e.path+unfinishedKey))
+	thisRun := clientv3.Compare(clientv3.Value(e.path+keys.Begun), "=", text)
+	stored, err := e.session.applyHedged(ctx, []clientv3.Cmp{e.guard(), thisRun}, clientv3.OpDelete(e.path+keys.Unfinished))
 	if stored || err != nil {
 		return err
 	}

@@ -10,6 +10,9 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // RWMutex names a fenced lock that one writer or any number of readers hold. It is first come, first served: a reader
@@ -66,7 +69,7 @@ func (m *RWMutex) checkHold(h *Hold, mode string) error {
 // with the call, even if Downgrade fails. After an error the lock is released, at once or as soon as the store answers.
 // Downgrade and TryUpgrade refuse a hold with MutexOptions.BothLayouts.
 func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
-	if err := m.checkHold(h, writersDir); err != nil {
+	if err := m.checkHold(h, keys.WritersDir); err != nil {
 		return nil, err
 	}
 	if err := h.end(); err != nil {
@@ -79,13 +82,13 @@ func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
 		ctx = coordv1.WithReserve(ctx)
 	}
 	r := w.otherMode()
-	ctx, stop := join(ctx, r.ctx)
+	ctx, stop := contexts.Merge(ctx, r.ctx)
 	defer stop()
 	resp, err := r.session.transact(ctx, []clientv3.Cmp{w.guard()}, leave, []clientv3.Op{clientv3.OpGet(r.key)})
 	if err == nil {
 		// The writer's key is gone. If the reader's key exists, an earlier try whose answer was lost has downgraded the
 		// hold.
-		if found := keyOf(resp, 0); found != nil {
+		if found := txn.Key(resp, 0); found != nil {
 			r.revision = found.CreateRevision
 			r.lastHeader.Store(resp.Header)
 		} else {
@@ -107,7 +110,7 @@ func (e *entry) otherMode() *entry {
 // wait for each other for ever. After success, and after any other error, the former hold is over. After such an error
 // the lock is released, at once or as soon as the store answers.
 func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
-	if err := m.checkHold(h, readersDir); err != nil {
+	if err := m.checkHold(h, keys.ReadersDir); err != nil {
 		return nil, err
 	}
 	h.release.Lock()
@@ -118,7 +121,7 @@ func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	r := h.entry
 	w := r.otherMode()
 	w.unanswered = r.unanswered
-	ctx, stop := join(ctx, r.ctx)
+	ctx, stop := contexts.Merge(ctx, r.ctx)
 	defer stop()
 	u := upgrade{reader: r, writer: w, modified: r.revision}
 	err := r.session.retry(ctx, u.try)
@@ -149,14 +152,14 @@ type upgrade struct {
 func (u *upgrade) try(ctx context.Context) error {
 	r, w := u.reader, u.writer
 	if r.asker.Load() != nil { // its request to release is in the queue too, and is known already
-		if _, err := r.session.client.Delete(ctx, r.key+askSuffix); err != nil {
+		if _, err := r.session.client.Delete(ctx, r.key+keys.AskSuffix); err != nil {
 			return err
 		}
 	}
 	for {
 		compared := u.modified
 		resp, err := u.commit(ctx, append(r.session.putDelayed(w.key, w.value), u.touch()),
-			modifiedAt(r.key, compared), createdAt(r.path+queueDir, r.revision).WithPrefix())
+			txn.ModifiedAt(r.key, compared), txn.CreatedAt(r.path+keys.QueueDir, r.revision).WithPrefix())
 		switch {
 		case err != nil:
 			u.ambiguous = u.ambiguous || storeerr.MayHaveApplied(err)
@@ -181,7 +184,7 @@ func (u *upgrade) giveUp(ctx context.Context) error {
 		return ErrLocked
 	}
 	w := u.writer
-	_, err := u.commit(coordv1.WithReserve(ctx), []clientv3.Op{u.touch()}, absent(w.key))
+	_, err := u.commit(coordv1.WithReserve(ctx), []clientv3.Op{u.touch()}, txn.Absent(w.key))
 	switch {
 	case err != nil && !coordv1.LacksSpace(err): // a full store refuses the late try too
 		return err
@@ -205,15 +208,15 @@ func (u *upgrade) commit(ctx context.Context, ops []clientv3.Op, when ...clientv
 	if resp.Succeeded {
 		return resp, nil
 	}
-	if err := r.session.sameEpoch(keyOf(resp, 1)); err != nil {
+	if err := r.session.sameEpoch(txn.Key(resp, 1)); err != nil {
 		return nil, err
 	}
-	own := keyOf(resp, 0)
+	own := txn.Key(resp, 0)
 	if own.GetCreateRevision() != r.revision {
 		return nil, r.lost()
 	}
 	// A writer's key was put by an earlier try whose answer was lost, when the reader was alone.
-	u.modified, w.revision = own.ModRevision, keyOf(resp, 2).GetCreateRevision()
+	u.modified, w.revision = own.ModRevision, txn.Key(resp, 2).GetCreateRevision()
 	return resp, nil
 }
 

@@ -11,6 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // ErrNotSaved is the error of ResumeHold for anything but what Hold.Save returned.
@@ -37,7 +39,7 @@ type savedHold struct {
 // Session.Detach, which leaves the hold to its lease.
 func (h *Hold) Save() string {
 	e := h.entry
-	return base64.RawURLEncoding.EncodeToString([]byte(toJSON(savedHold{
+	return base64.RawURLEncoding.EncodeToString([]byte(keys.JSON(savedHold{
 		Lease: e.session.lease, What: e.what, Path: e.path, Key: e.key, Also: e.relatedKeys, Mirror: e.mirror, Ambiguous: e.ambiguous(),
 		Revision: e.revision, Granted: h.granted, Mode: h.mode, Epoch: e.session.epoch.text, Mirrored: e.outlivesMirror,
 	})))
@@ -82,7 +84,7 @@ func (s *Session) resume(ctx context.Context, was savedHold) (*Hold, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.value = string(keyOf(found, 0).Value)
+	e.value = string(txn.Key(found, 0).Value)
 	e.watchOwn(e.revision, ownWatchDelay)
 	if e.what == semaphoreKind {
 		return newSlotHold(e, nil)

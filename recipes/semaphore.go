@@ -17,12 +17,15 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/slotset"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Bounds and defaults of SemaphoreOptions.
 const (
 	DefaultSemaphorePrefix = reserved.Semaphores
-	MaxLimit               = 1 << 30
+	MaxLimit               = keys.MaxLimit // 1 << 30
 )
 
 // SemaphoreOptions are a semaphore's options; a zero field means its default.
@@ -104,10 +107,10 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 	who.Weight = weight
 	granter := &slotGranter{Semaphore: s, who: who, try: onlyIfFree}
 	for _, hold := range nested {
-		granter.nested += hold.slots.count()
+		granter.nested += hold.slots.Count()
 	}
 	request := slotRequest{Holder: who, Admit: s.session.delayLease == clientv3.NoLease}
-	p := &grantRequest{contended: &s.contended, granter: granter, value: toJSON(request), besideWaiters: onlyIfFree}
+	p := &grantRequest{contended: &s.contended, granter: granter, value: keys.JSON(request), besideWaiters: onlyIfFree}
 	if s.limit > 0 {
 		p.limited = &limitedRequest{semaphore: s, request: request}
 	}
@@ -126,11 +129,11 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 func (s *Semaphore) Limit(ctx context.Context) (limit int64, err error) { return s.readLimit(ctx) }
 
 func (o *object) readLimit(ctx context.Context) (limit int64, err error) {
-	resp, err := o.query(ctx, "semaphore", clientv3.OpGet(o.path+limitKey))
+	resp, err := o.query(ctx, "semaphore", clientv3.OpGet(o.path+keys.Limit))
 	if err != nil {
 		return 0, err
 	}
-	return parseLimit(keyOf(resp, 0))
+	return parseLimit(txn.Key(resp, 0))
 }
 
 // SetLimit sets the limit, 0 to MaxLimit. A higher limit admits waiters at once. A lower limit revokes nothing: nobody
@@ -142,7 +145,7 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 	}
 	// Replace only the limit that was read, so that a late try cannot overwrite another limit.
 	return s.do(ctx, "limit of", func(ctx context.Context) error {
-		for key, tried := s.path+limitKey, false; ; tried = true {
+		for key, tried := s.path+keys.Limit, false; ; tried = true {
 			old, err := s.session.get(ctx, key)
 			if err != nil {
 				return err
@@ -154,28 +157,21 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 				ctx = coordv1.WithReserve(ctx)
 			}
 			put := clientv3.OpPut(key, strconv.FormatInt(limit, 10))
-			if set, err := s.session.applyIf(ctx, modifiedAt(key, old.GetModRevision()), put); set || err != nil {
+			if set, err := s.session.applyIf(ctx, txn.ModifiedAt(key, old.GetModRevision()), put); set || err != nil {
 				return err
 			}
 		}
 	})
 }
 
-const (
-	limitKey = "/limit"
-	// grantsKey changes with every grant, so that no two grants rely on the same read of the holders. Its value lists
-	// the slots that were taken then, and perhaps some free ones. Earlier releases put "", which lists nothing.
-	grantsKey = "/grants"
-)
-
-// firstHolders is how many holders an acquisition reads at first. If there are more, it trusts grantsKey, and reads all
+// firstHolders is how many holders an acquisition reads at first. If there are more, it trusts keys.Grants, and reads all
 // holders only if that leaves too little free. So the cost of a grant does not grow with the number of holders.
 const firstHolders = 16
 
 // slotGranter grants slots of a semaphore.
 type slotGranter struct {
 	*Semaphore
-	who    Holder
+	who    keys.Holder
 	nested int64 // weight that the caller already holds and releases only later
 
 	differs error // ErrLimitDiffers if the limit in the store is not that of the options
@@ -186,7 +182,7 @@ type slotGranter struct {
 }
 
 func (a *slotGranter) reads() []clientv3.Op {
-	limit, queue := int64(firstHolders), clientv3.OpGet(a.path+queueDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	limit, queue := int64(firstHolders), clientv3.OpGet(a.path+keys.QueueDir, clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if a.allHolders {
 		limit = 0
 	}
@@ -196,22 +192,22 @@ func (a *slotGranter) reads() []clientv3.Op {
 	case a.queue:
 		queue = readOldest(a.path, maxAdmitted+1) // the first and those that it may admit
 	}
-	holders := clientv3.OpGet(a.path+holdersDir, clientv3.WithPrefix(), clientv3.WithLimit(limit))
+	holders := clientv3.OpGet(a.path+keys.HoldersDir, clientv3.WithPrefix(), clientv3.WithLimit(limit))
 	return append(a.limitReads(), holders, queue)
 }
 
 // freed returns a range that covers the holders and, after them, the limit.
 func (a *slotGranter) freed() (from, to string) {
-	return a.path + holdersDir, a.path + limitKey + "\x00"
+	return a.path + keys.HoldersDir, a.path + keys.Limit + "\x00"
 }
 
 func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, error) {
-	stored, grants, holders, waiting := firstOf(read), firstOf(read[1:]), read[2].GetResponseRange(), read[3].GetResponseRange()
-	g := grant{when: []clientv3.Cmp{modifiedAt(a.path+limitKey, stored.GetModRevision()), modifiedAt(a.path+grantsKey, grants.GetModRevision())}}
+	stored, grants, holders, waiting := txn.First(read), txn.First(read[1:]), read[2].GetResponseRange(), read[3].GetResponseRange()
+	g := grant{when: []clientv3.Cmp{txn.ModifiedAt(a.path+keys.Limit, stored.GetModRevision()), txn.ModifiedAt(a.path+keys.Grants, grants.GetModRevision())}}
 	limit, err := a.limitsIn(read)
 	if errors.Is(err, ErrNoLimit) && a.limit > 0 {
 		limit, err = limits{stored: a.limit, effective: a.limit}, nil
-		g.puts = append(g.puts, clientv3.OpPut(a.path+limitKey, strconv.FormatInt(a.limit, 10)))
+		g.puts = append(g.puts, clientv3.OpPut(a.path+keys.Limit, strconv.FormatInt(a.limit, 10)))
 	}
 	if err != nil {
 		return nil, err
@@ -236,7 +232,7 @@ func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, e
 	if err != nil {
 		return nil, err
 	}
-	if taken.count()+needed > limit.stored {
+	if taken.Count()+needed > limit.stored {
 		if holders.GetMore() {
 			a.allHolders = true
 			return nil, errReadMore
@@ -252,13 +248,13 @@ func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, e
 	if limit.effective < limit.stored {
 		who.Limit = limit.effective
 	}
-	taken = who.assignSlots(taken)
+	taken = assignSlots(&who, taken)
 	g.value = who.String()
 	switch {
 	case a.try: // it leaves the waiters to the first of them
 	case a.queue:
 		return g.admitOthers(a.path, waiting.GetKvs(), at.revision, taken, limit.stored), nil
-	case waiting.GetCount() > 1 && taken.count() < limit.stored:
+	case waiting.GetCount() > 1 && taken.Count() < limit.stored:
 		a.queue = true
 		return nil, errReadMore
 	}
@@ -266,8 +262,8 @@ func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, e
 }
 
 // withTaken returns a copy of g that also records which slots are taken after it.
-func (g *grant) withTaken(path string, taken slots) *grant {
-	record := clientv3.OpPut(path+grantsKey, taken.cover(maxCover).String())
+func (g *grant) withTaken(path string, taken slotset.Set) *grant {
+	record := clientv3.OpPut(path+keys.Grants, taken.Cover(maxCover).String())
 	return &grant{when: slices.Clone(g.when), puts: append(slices.Clone(g.puts), record), value: g.value}
 }
 
@@ -281,10 +277,10 @@ func (a *slotGranter) needed(room int64, at queuePosition, queue *pb.RangeRespon
 	weight = room
 	for _, kv := range queue.GetKvs() {
 		key := string(kv.Key)
-		if key == a.path+queueDir+a.attempt {
+		if key == a.path+keys.QueueDir+a.attempt {
 			return weight, true, nil
 		}
-		if strings.HasSuffix(key, askSuffix) {
+		if strings.HasSuffix(key, keys.AskSuffix) {
 			continue
 		}
 
@@ -303,22 +299,25 @@ func (a *slotGranter) needed(room int64, at queuePosition, queue *pb.RangeRespon
 
 // taken returns the slots that the holders have, including slots that only a lock delay still keeps. If not all holders
 // were read, it may include free ones.
-func (a *slotGranter) taken(grants *mvccpb.KeyValue, holders *pb.RangeResponse) (taken slots, err error) {
+func (a *slotGranter) taken(grants *mvccpb.KeyValue, holders *pb.RangeResponse) (taken slotset.Set, err error) {
 	if holders.GetMore() {
-		if taken, err = parseSlots(string(grants.GetValue())); err != nil {
+		if taken, err = slotset.Parse(string(grants.GetValue())); err != nil {
 			a.allHolders, err = true, errReadMore
 		}
 		return taken, err
 	}
 	for _, kv := range holders.GetKvs() {
-		if strings.HasSuffix(string(kv.Key), askSuffix) {
+		if strings.HasSuffix(string(kv.Key), keys.AskSuffix) {
 			continue
 		}
-		has, err := slotsOf(string(kv.Value))
+		has, err := slotset.OfHolder(string(kv.Value))
 		if err != nil {
 			return nil, fmt.Errorf("recipes: semaphore %s: holder %s: %w", a.path, kv.Key, err)
 		}
 		taken = append(taken, has...)
 	}
-	return union(taken), nil
+	return slotset.Union(taken), nil
 }
+
+// maxCover is the most ranges that the value of keys.Grants lists.
+const maxCover = 64

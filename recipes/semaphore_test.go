@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/slotset"
 )
 
 func (f *fixture) semaphore(s *Session, limit int64) *Semaphore {
@@ -22,7 +25,7 @@ func acquire(s *Semaphore, weight int64) func(context.Context) (*Hold, error) {
 // awaitWaiting returns once the semaphore has n waiters.
 func (f *fixture) awaitWaiting(s *Semaphore, n int) {
 	f.Helper()
-	f.awaitKeys(s.path+queueDir, n)
+	f.awaitKeys(s.path+keys.QueueDir, n)
 }
 
 func tokensOf(h *Hold) (texts []string) {
@@ -60,7 +63,7 @@ func TestSemaphoreAdmitsItsLimitInOrder(t *testing.T) {
 			f.Errorf("the next token is %s, want slot 0 and a revision above %s", h.Token(), a.Token())
 		}
 		f.unlock(h)
-		if left := f.countKeys(s.path+holdersDir) + f.countKeys(s.path+queueDir); left != 0 {
+		if left := f.countKeys(s.path+keys.HoldersDir) + f.countKeys(s.path+keys.QueueDir); left != 0 {
 			f.Errorf("%d keys of holders and waiters remain", left)
 		}
 	})
@@ -138,23 +141,23 @@ func TestSlots(t *testing.T) {
 		n     int64
 		want  string
 	}{{"", 3, "0-2"}, {"0-2", 1, "3"}, {"1,3", 3, "0,2,4"}, {"0,5-7", 5, "1-4,8"}, {"2-3", 2, "0-1"}} {
-		var taken slots
+		var taken slotset.Set
 		if c.taken != "" {
 			var err error
-			if taken, err = parseSlots(c.taken); err != nil {
+			if taken, err = slotset.Parse(c.taken); err != nil {
 				t.Fatal(err)
 			}
 		}
-		got := lowest(taken, c.n)
-		if got.String() != c.want || got.count() != c.n {
+		got := slotset.Lowest(taken, c.n)
+		if got.String() != c.want || got.Count() != c.n {
 			t.Errorf("the %d lowest slots that are not in %q: %s", c.n, c.taken, got)
 		}
-		if all := union(taken, got); all.count() != taken.count()+c.n {
+		if all := slotset.Union(taken, got); all.Count() != taken.Count()+c.n {
 			t.Errorf("%s and %s overlap", taken, got)
 		}
 	}
 	for _, bad := range []string{"", "-", "1-", "3-1", "-1", "a", "0,,1", fmt.Sprint(MaxLimit), "0 "} {
-		if s, err := parseSlots(bad); err == nil {
+		if s, err := slotset.Parse(bad); err == nil {
 			t.Errorf("parseSlots(%q) = %s, want an error", bad, s)
 		}
 	}

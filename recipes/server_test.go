@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // stores has the stores for tests, by name. TestMain sets "coordd" and "etcd". Each test uses its
@@ -107,7 +108,7 @@ func newFixture(t *testing.T, opts ...grpc.DialOption) *fixture {
 
 func newFixtureOn(t *testing.T, store string, opts ...grpc.DialOption) *fixture {
 	t.Helper()
-	f := &fixture{T: t, client: dial(t, startStore(t, store), opts...), options: &MutexOptions{Prefix: "/" + t.Name() + "/" + newAttemptID()}}
+	f := &fixture{T: t, client: dial(t, startStore(t, store), opts...), options: &MutexOptions{Prefix: "/" + t.Name() + "/" + keys.NewAttempt()}}
 	f.session = openSession(t, f.client, 60)
 	f.began = currentRevision(t, f.client.Endpoints()[0])
 	if store == "coordd" {
@@ -235,7 +236,7 @@ func (f *fixture) deletesOwnKey(client *clientv3.Client, e *clientv3.Event) bool
 // queue returns the queue's keys, oldest first.
 func (f *fixture) queue(m *Mutex) []string {
 	f.Helper()
-	resp, err := f.client.Get(f.Context(), m.path+queueDir, clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
+	resp, err := f.client.Get(f.Context(), m.path+keys.QueueDir, clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -249,7 +250,7 @@ func (f *fixture) queue(m *Mutex) []string {
 // awaitQueue returns once the queue has n entries.
 func (f *fixture) awaitQueue(m *Mutex, n int) []string {
 	f.Helper()
-	f.awaitKeys(m.path+queueDir, n)
+	f.awaitKeys(m.path+keys.QueueDir, n)
 	return f.queue(m)
 }
 

@@ -12,13 +12,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-)
 
-// A service is an election that remembers its candidates, so that a machine that is down, and a service without a leader, show
-// up as such. Each machine has these keys below the path of the election.
-const (
-	enrolledDir = "/service/c/" // its ServiceCandidate, without a lease
-	readyDir    = "/service/r/" // empty, with its lease, while it leads or would lead at once
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Service is the state of an election whose candidates have enrolled, as lock-leader@.service does. See [Candidacy].
@@ -89,7 +85,7 @@ func (s *Service) Leading() *ServiceCandidate {
 // below <name>/. It is one of Waiting. If there is none, it returns nil.
 func (s *Service) WaitingForEtcd() *Place {
 	for i, p := range s.Waiting {
-		if _, dir, _, _ := splitKey(p.Key); dir == holdersDir && p.State == Waiting {
+		if _, dir, _, _ := keys.Split(p.Key); dir == keys.HoldersDir && p.State == Waiting {
 			return &s.Waiting[i]
 		}
 	}
@@ -129,24 +125,24 @@ func ListServices(ctx context.Context, kv clientv3.KV) (all []Service, err error
 
 // ReadService returns one service, linearizably. An unknown one has no candidates.
 func ReadService(ctx context.Context, kv clientv3.KV, name string) (Service, error) {
-	path, err := pathOf(DefaultElectionPrefix, name)
+	path, err := keys.Path(DefaultElectionPrefix, name)
 	if err != nil {
 		return Service{}, err
 	}
-	return readService(ctx, newHedgedReads(kv).read, path)
+	return readService(ctx, txn.NewReads(kv).Read, path)
 }
 
-func readService(ctx context.Context, read reader, path string) (Service, error) {
-	resp, err := read(ctx, clientv3.OpGet(path+holdersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(path+readyDir))))
+func readService(ctx context.Context, read txn.Reader, path string) (Service, error) {
+	resp, err := read(ctx, clientv3.OpGet(path+keys.HoldersDir, clientv3.WithRange(clientv3.GetPrefixRangeEnd(path+keys.ReadyDir))))
 	if err != nil {
-		return Service{}, fmt.Errorf("recipes: read the service %s: %w", lockName(path), err)
+		return Service{}, fmt.Errorf("recipes: read the service %s: %w", keys.Name(path), err)
 	}
 	return serviceOf(path, resp.Responses[0].GetResponseRange().GetKvs()), nil
 }
 
 // serviceOf makes a service from the sorted keys below its path.
 func serviceOf(path string, kvs []*mvccpb.KeyValue) Service {
-	s := Service{Name: lockName(path), Waiting: []Place{}, Candidates: []ServiceCandidate{}}
+	s := Service{Name: keys.Name(path), Waiting: []Place{}, Candidates: []ServiceCandidate{}}
 	for _, p := range buildPlaces(kvs, nil) {
 		if p.State == Holding {
 			s.Leader = &p
@@ -156,10 +152,10 @@ func serviceOf(path string, kvs []*mvccpb.KeyValue) Service {
 	}
 	ready := map[string]*mvccpb.KeyValue{}
 	for _, kv := range slices.Backward(kvs) { // the ready keys sort last
-		if id, ok := strings.CutPrefix(string(kv.Key), path+readyDir); ok {
+		if id, ok := strings.CutPrefix(string(kv.Key), path+keys.ReadyDir); ok {
 			ready[id] = kv
 		}
-		if id, ok := strings.CutPrefix(string(kv.Key), path+enrolledDir); ok {
+		if id, ok := strings.CutPrefix(string(kv.Key), path+keys.EnrolledDir); ok {
 			var c ServiceCandidate
 			_ = json.Unmarshal(kv.Value, &c) // a damaged record still counts, and can be forgotten
 			c.Host = cmp.Or(c.Host, id)
@@ -184,13 +180,13 @@ func ForgetCandidate(ctx context.Context, kv clientv3.KV, c ServiceCandidate) er
 		return ErrCandidateIsReady
 	}
 	key := string(c.enrolled.Key)
-	resp, _, err := sendHedged(kv)(ctx, transaction{
-		when: []clientv3.Cmp{unchanged(c.enrolled)}, then: []clientv3.Op{clientv3.OpDelete(key)}, otherwise: []clientv3.Op{clientv3.OpGet(key)},
+	resp, _, err := txn.Hedged(kv)(ctx, txn.Txn{
+		If: []clientv3.Cmp{txn.Unchanged(c.enrolled)}, Then: []clientv3.Op{clientv3.OpDelete(key)}, Else: []clientv3.Op{clientv3.OpGet(key)},
 	})
 	if err != nil {
 		return fmt.Errorf("recipes: forget %s: %w", key, err)
 	}
-	if !resp.Succeeded && keyOf(resp, 0) != nil {
+	if !resp.Succeeded && txn.Key(resp, 0) != nil {
 		return fmt.Errorf("recipes: forget %s: the candidate has just changed", key)
 	}
 	return nil

@@ -9,6 +9,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Candidacy keeps the record of one machine in a [Service]. The machine also campaigns in the [Election] of that name, with
@@ -20,7 +22,7 @@ type Candidacy struct {
 
 // NewCandidacy returns the candidacy of this host. The machine ID tells apart hosts with one name.
 func NewCandidacy(s *Session, name, machineID string) *Candidacy {
-	self := ServiceCandidate{Host: s.host, MachineID: machineID, Lease: s.lease, id: escape(s.host) + "/" + escape(machineID)}
+	self := ServiceCandidate{Host: s.host, MachineID: machineID, Lease: s.lease, id: keys.Escape(s.host) + "/" + keys.Escape(machineID)}
 	return &Candidacy{newObject(s, electionKind, DefaultElectionPrefix, name, "", nil), self}
 }
 
@@ -34,13 +36,13 @@ func (c *Candidacy) Others(s *Service) []ServiceCandidate {
 
 // Enroll records the machine as ready, for as long as the session lasts. It forgets an earlier installation of this host.
 func (c *Candidacy) Enroll(ctx context.Context) error {
-	return c.change(coordv1.WithReserve(ctx), "enroll in", func(s *Service, stored *ServiceCandidate) (transaction, error) {
+	return c.change(coordv1.WithReserve(ctx), "enroll in", func(s *Service, stored *ServiceCandidate) (txn.Txn, error) {
 		self := c.self
 		self.Report = stored.Report
-		t := transaction{then: []clientv3.Op{c.record(self), c.session.put(c.readyKey(), "")}}
+		t := txn.Txn{Then: []clientv3.Op{c.record(self), c.session.put(c.readyKey(), "")}}
 		for _, other := range c.Others(s) {
 			if other.Host == c.self.Host && !other.IsReady {
-				t.when, t.then = append(t.when, unchanged(other.enrolled)), append(t.then, clientv3.OpDelete(string(other.enrolled.Key)))
+				t.If, t.Then = append(t.If, txn.Unchanged(other.enrolled)), append(t.Then, clientv3.OpDelete(string(other.enrolled.Key)))
 			}
 		}
 		return t, nil
@@ -49,55 +51,55 @@ func (c *Candidacy) Enroll(ctx context.Context) error {
 
 // SetRunning records since when the service runs on this leader.
 func (c *Candidacy) SetRunning(ctx context.Context, since time.Time) error {
-	return c.change(coordv1.WithReserve(ctx), "report to", func(_ *Service, stored *ServiceCandidate) (transaction, error) {
+	return c.change(coordv1.WithReserve(ctx), "report to", func(_ *Service, stored *ServiceCandidate) (txn.Txn, error) {
 		stored.RunningSince = since.UTC()
-		return transaction{then: []clientv3.Op{c.record(*stored)}}, nil
+		return txn.Txn{Then: []clientv3.Op{c.record(*stored)}}, nil
 	})
 }
 
 // SetReport replaces the report of this machine. The report outlasts the session.
 func (c *Candidacy) SetReport(ctx context.Context, report ServiceReport) error {
-	return c.change(coordv1.WithReserve(ctx), "report to", func(_ *Service, stored *ServiceCandidate) (transaction, error) {
+	return c.change(coordv1.WithReserve(ctx), "report to", func(_ *Service, stored *ServiceCandidate) (txn.Txn, error) {
 		stored.Report = report
-		return transaction{then: []clientv3.Op{c.record(*stored)}}, nil
+		return txn.Txn{Then: []clientv3.Op{c.record(*stored)}}, nil
 	})
 }
 
 // Leave records that the machine is not ready, and why. The note is cut to MaxReasonBytes.
 func (c *Candidacy) Leave(ctx context.Context, note string) error {
-	return c.change(coordv1.WithReserve(ctx), "leave", func(_ *Service, stored *ServiceCandidate) (transaction, error) {
-		return transaction{then: c.leaving(stored, note)}, nil
+	return c.change(coordv1.WithReserve(ctx), "leave", func(_ *Service, stored *ServiceCandidate) (txn.Txn, error) {
+		return txn.Txn{Then: c.leaving(stored, note)}, nil
 	})
 }
 
 // Withdraw is Leave, but only while another candidate is ready: of two that withdraw at once, one gets ErrLastCandidate.
 func (c *Candidacy) Withdraw(ctx context.Context, note string) error {
-	return c.change(coordv1.WithReserve(ctx), "withdraw from", func(s *Service, stored *ServiceCandidate) (transaction, error) {
+	return c.change(coordv1.WithReserve(ctx), "withdraw from", func(s *Service, stored *ServiceCandidate) (txn.Txn, error) {
 		if !stored.IsReady && stored.Note == note { // an earlier try did it; its reply was lost
-			return transaction{}, nil
+			return txn.Txn{}, nil
 		}
 		for _, other := range c.Others(s) {
 			if other.IsReady {
-				return transaction{when: []clientv3.Cmp{unchanged(other.ready)}, then: c.leaving(stored, note)}, nil
+				return txn.Txn{If: []clientv3.Cmp{txn.Unchanged(other.ready)}, Then: c.leaving(stored, note)}, nil
 			}
 		}
-		return transaction{}, ErrLastCandidate
+		return txn.Txn{}, ErrLastCandidate
 	})
 }
 
 // Retire removes the machine from the candidates.
 func (c *Candidacy) Retire(ctx context.Context) error {
-	return c.change(ctx, "retire from", func(*Service, *ServiceCandidate) (transaction, error) {
-		return transaction{then: []clientv3.Op{clientv3.OpDelete(c.enrolledKey()), clientv3.OpDelete(c.readyKey())}}, nil
+	return c.change(ctx, "retire from", func(*Service, *ServiceCandidate) (txn.Txn, error) {
+		return txn.Txn{Then: []clientv3.Op{clientv3.OpDelete(c.enrolledKey()), clientv3.OpDelete(c.readyKey())}}, nil
 	})
 }
 
-func (c *Candidacy) enrolledKey() string { return c.path + enrolledDir + c.self.id }
-func (c *Candidacy) readyKey() string    { return c.path + readyDir + c.self.id }
+func (c *Candidacy) enrolledKey() string { return c.path + keys.EnrolledDir + c.self.id }
+func (c *Candidacy) readyKey() string    { return c.path + keys.ReadyDir + c.self.id }
 
 func (c *Candidacy) record(self ServiceCandidate) clientv3.Op {
 	self.IsReady = false // only the key with the lease says that
-	return clientv3.OpPut(c.enrolledKey(), toJSON(self))
+	return clientv3.OpPut(c.enrolledKey(), keys.JSON(self))
 }
 
 func (c *Candidacy) leaving(stored *ServiceCandidate, note string) []clientv3.Op {
@@ -107,7 +109,7 @@ func (c *Candidacy) leaving(stored *ServiceCandidate, note string) []clientv3.Op
 
 // change reads the service and commits what decide returns, until that succeeds. Each transaction compares the machine's own
 // record, so a late copy of it changes nothing.
-func (c *Candidacy) change(ctx context.Context, verb string, decide func(*Service, *ServiceCandidate) (transaction, error)) error {
+func (c *Candidacy) change(ctx context.Context, verb string, decide func(*Service, *ServiceCandidate) (txn.Txn, error)) error {
 	return c.do(ctx, verb, func(ctx context.Context) error {
 		for {
 			s, err := readService(ctx, c.session.read, c.path)
@@ -118,12 +120,12 @@ func (c *Candidacy) change(ctx context.Context, verb string, decide func(*Servic
 			if at := slices.IndexFunc(s.Candidates, func(m ServiceCandidate) bool { return m.id == c.self.id }); at >= 0 {
 				stored = s.Candidates[at]
 			}
-			own := modifiedAt(c.enrolledKey(), stored.enrolled.GetModRevision())
+			own := txn.ModifiedAt(c.enrolledKey(), stored.enrolled.GetModRevision())
 			t, err := decide(&s, &stored)
 			if err != nil {
 				return err
 			}
-			if applied, err := c.session.applyHedged(ctx, append(t.when, own), t.then...); applied || err != nil {
+			if applied, err := c.session.applyHedged(ctx, append(t.If, own), t.Then...); applied || err != nil {
 				return err
 			}
 		}

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 func TestCandidatesOutliveTheirSessions(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
-		ctx, name := f.Context(), "service "+newAttemptID()
+		ctx, name := f.Context(), "service "+keys.NewAttempt()
 		var sessions []*Session
 		var all []*Candidacy
 		for _, host := range []string{"a", "b"} {

@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/hedging"
 )
 
@@ -384,7 +385,7 @@ func (s *Session) Close() error { return s.closeWithin(context.Background()) }
 
 // Shutdown is Close for a caller with a deadline: once ctx has ended, it waits only one more second for the store.
 func (s *Session) Shutdown(ctx context.Context) error {
-	ctx, cancel := cleanupContext(ctx)
+	ctx, cancel := contexts.ForCleanup(ctx)
 	defer cancel()
 	return s.closeWithin(ctx)
 }
@@ -397,7 +398,7 @@ func (s *Session) closeWithin(ctx context.Context) error {
 			return
 		}
 		// The lease soon expires by itself, but even then the revocation gets one try.
-		ctx, cancel := context.WithTimeout(ctx, max(s.requestTimeout(), min(s.remaining(), closingTimeout)))
+		ctx, cancel := context.WithTimeout(ctx, max(s.requestTimeout(), min(s.remaining(), contexts.ReleaseTimeout)))
 		defer cancel()
 		s.returnInterrupted(ctx)
 		s.closeErr = errors.Join(s.revoke(ctx, s.lease), s.revoke(ctx, s.delayLease))

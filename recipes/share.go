@@ -53,6 +53,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
 )
 
 // maxShards bounds the count of Share. One worker may hold all shards with its lease, and for each new key of a lease the
@@ -97,7 +98,7 @@ func (l Locker) Share(
 		return err
 	}
 
-	ctx, stop := join(ctx, client.Ctx())
+	ctx, stop := contexts.Merge(ctx, client.Ctx())
 	defer stop()
 	call := &shareCall{Locker: l, name: name, shards: shards, work: f, stop: stop, running: make([]atomic.Pointer[shardWork], shards)}
 

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // These tests run Share on the real stores. Those that need a clock are in coordtest/share_test.go.
@@ -44,7 +45,7 @@ type crewWorker struct {
 }
 
 func newCrew(tb testing.TB) *crew {
-	return &crew{TB: tb, name: newAttemptID(), owners: map[int]*crewWorker{}, tokens: map[int]int64{}, freeSince: map[int]time.Time{}}
+	return &crew{TB: tb, name: keys.NewAttempt(), owners: map[int]*crewWorker{}, tokens: map[int]int64{}, freeSince: map[int]time.Time{}}
 }
 
 // start starts a worker. Its functions return when their contexts have ended and linger, if it is not nil, is closed.

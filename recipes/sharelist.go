@@ -8,6 +8,10 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/shardplan"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // ShareState says which workers own the shards of a name, at one revision.
@@ -32,38 +36,38 @@ type WorkerShare struct {
 // so without any, the state has no shards. The user must be allowed to read the locks below "<name>/".
 func ReadShare(ctx context.Context, kv clientv3.KV, name string) (ShareState, error) {
 	state := ShareState{Name: name, Workers: []WorkerShare{}, Unowned: []int{}}
-	keys, shards, err := readShareKeys(ctx, newHedgedReads(kv), name)
+	kvs, shards, err := readShareKeys(ctx, txn.NewReads(kv), name)
 	if err != nil {
 		return state, fmt.Errorf("recipes: read the shards of %q: %w", name, err)
 	}
 	state.Shards = shards
 
 	view := newShareView(name, shards)
-	values := make(map[string]entryValue, len(keys))
-	for _, key := range keys {
+	values := make(map[string]keys.EntryValue, len(kvs))
+	for _, key := range kvs {
 		view.add(key)
-		values[string(key.Key)] = parseEntryValue(string(key.Value))
+		values[string(key.Key)] = keys.ParseEntryValue(string(key.Value))
 	}
 
 	indexes := map[clientv3.LeaseID]int{} // into state.Workers
-	addWorker := func(e shareEntry, stopping bool) {
-		indexes[e.lease] = len(state.Workers)
-		state.Workers = append(state.Workers, WorkerShare{Holder: values[e.key].Holder, Shards: []int{}, Stopping: stopping})
+	addWorker := func(e shardplan.Entry, stopping bool) {
+		indexes[e.Lease] = len(state.Workers)
+		state.Workers = append(state.Workers, WorkerShare{Holder: Holder(values[e.Key].Holder), Shards: []int{}, Stopping: stopping})
 	}
 	for _, registration := range view.workers {
 		addWorker(registration, false)
 	}
 
 	for shard, queue := range view.queues {
-		if len(queue) == 0 || values[queue[0].key].Shards != shards {
+		if len(queue) == 0 || values[queue[0].Key].Shards != shards {
 			state.Unowned = append(state.Unowned, shard)
 			continue
 		}
 
-		if _, known := indexes[queue[0].lease]; !known {
+		if _, known := indexes[queue[0].Lease]; !known {
 			addWorker(queue[0], true)
 		}
-		worker := &state.Workers[indexes[queue[0].lease]]
+		worker := &state.Workers[indexes[queue[0].Lease]]
 		worker.Shards = append(worker.Shards, shard)
 	}
 	return state, nil
@@ -71,15 +75,15 @@ func ReadShare(ctx context.Context, kv clientv3.KV, name string) (ShareState, er
 
 // readShareKeys returns the keys of the locks below a name, the oldest first, and the number of shards that its workers have.
 // It reads the registrations first, because a name that is not shared can have any number of locks below it.
-func readShareKeys(ctx context.Context, kv clientv3.KV, name string) (keys []*mvccpb.KeyValue, shards int, err error) {
+func readShareKeys(ctx context.Context, kv clientv3.KV, name string) (kvs []*mvccpb.KeyValue, shards int, err error) {
 	prefix := sharePrefix(name)
-	registrations, revision, err := readPrefixes(ctx, kv, []string{prefix + workersLock + readersDir})
+	registrations, revision, err := readPrefixes(ctx, kv, []string{prefix + workersLock + keys.ReadersDir})
 	if err != nil {
 		return nil, 0, err
 	}
 
 	for _, registration := range registrations {
-		if n := parseEntryValue(string(registration.Value)).Shards; n >= 1 && n <= maxShards {
+		if n := keys.ParseEntryValue(string(registration.Value)).Shards; n >= 1 && n <= maxShards {
 			shards = n
 		}
 	}
@@ -87,11 +91,11 @@ func readShareKeys(ctx context.Context, kv clientv3.KV, name string) (keys []*mv
 		return nil, 0, nil
 	}
 
-	collect := func(key *mvccpb.KeyValue) { keys = append(keys, key) }
+	collect := func(key *mvccpb.KeyValue) { kvs = append(kvs, key) }
 	end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix))
 	if _, err := eachKey(ctx, kv, prefix, revision, collect, end, clientv3.WithLimit(listPage)); err != nil {
 		return nil, 0, err
 	}
-	slices.SortFunc(keys, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
-	return keys, shards, nil
+	slices.SortFunc(kvs, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
+	return kvs, shards, nil
 }

@@ -12,6 +12,10 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/shardplan"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // workersLock is the lock below the name of a Share that each worker holds as a reader.
@@ -24,10 +28,10 @@ type shareView struct {
 	shards  int
 	changed chan struct{} // has a value if the view has changed since the last receive
 
-	mu       sync.Mutex     // guards the rest
-	workers  []shareEntry   // oldest first
-	queues   [][]shareEntry // by shard; each has its holder first
-	releases []shardRelease // by shard
+	mu       sync.Mutex          // guards the rest
+	workers  []shardplan.Entry   // oldest first
+	queues   [][]shardplan.Entry // by shard; each has its holder first
+	releases []shardRelease      // by shard
 }
 
 // shardRelease is the last deletion of a key in the queue of a shard. If the queue is empty, the shard has been free since then.
@@ -39,16 +43,16 @@ type shardRelease struct {
 func newShareView(name string, shards int) *shareView {
 	return &shareView{
 		name: name, prefix: sharePrefix(name), shards: shards, changed: make(chan struct{}, 1),
-		queues: make([][]shareEntry, shards), releases: make([]shardRelease, shards),
+		queues: make([][]shardplan.Entry, shards), releases: make([]shardRelease, shards),
 	}
 }
 
 // sharePrefix returns what the keys of all locks below a name begin with.
-func sharePrefix(name string) string { return DefaultLockPrefix + "/" + escape(name+"/") }
+func sharePrefix(name string) string { return DefaultLockPrefix + "/" + keys.Escape(name+"/") }
 
 // load replaces the view by a linearizable read, and returns its revision. The error is ErrShardsDiffer if a registration or
 // a key in a queue has another count.
-func (v *shareView) load(ctx context.Context, read reader) (revision int64, err error) {
+func (v *shareView) load(ctx context.Context, read txn.Reader) (revision int64, err error) {
 	resp, err := read(ctx, clientv3.OpGet(v.prefix, clientv3.WithPrefix()))
 	if err != nil {
 		return 0, fmt.Errorf("recipes: read the shards of %q: %w", v.name, err)
@@ -64,7 +68,7 @@ func (v *shareView) load(ctx context.Context, read reader) (revision int64, err 
 
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.workers, v.queues = nil, make([][]shareEntry, v.shards)
+	v.workers, v.queues = nil, make([][]shardplan.Entry, v.shards)
 	for _, kv := range kvs {
 		v.add(kv)
 	}
@@ -83,7 +87,7 @@ func (v *shareView) checkCount(kv *mvccpb.KeyValue) error {
 		return nil
 	}
 
-	value := parseEntryValue(string(kv.Value))
+	value := keys.ParseEntryValue(string(kv.Value))
 	if value.Shards == 0 || value.Shards == v.shards {
 		return nil
 	}
@@ -137,16 +141,16 @@ func (v *shareView) add(kv *mvccpb.KeyValue) {
 	if list == nil {
 		return
 	}
-	if list == &v.workers && parseEntryValue(string(kv.Value)).Shards != v.shards { // it would never take its share
+	if list == &v.workers && keys.ParseEntryValue(string(kv.Value)).Shards != v.shards { // it would never take its share
 		return
 	}
-	*list = append(*list, shareEntry{key: string(kv.Key), revision: kv.CreateRevision, lease: clientv3.LeaseID(kv.Lease)})
+	*list = append(*list, shardplan.Entry{Key: string(kv.Key), Revision: kv.CreateRevision, Lease: clientv3.LeaseID(kv.Lease)})
 }
 
 // remove applies the deletion of a key. v.mu is held.
 func (v *shareView) remove(kv *mvccpb.KeyValue) {
 	if list := v.listOf(kv); list != nil {
-		*list = slices.DeleteFunc(*list, func(e shareEntry) bool { return e.key == string(kv.Key) })
+		*list = slices.DeleteFunc(*list, func(e shardplan.Entry) bool { return e.Key == string(kv.Key) })
 	}
 	if shard, ok := v.shardOf(kv); ok {
 		v.releases[shard] = shardRelease{revision: kv.ModRevision, seen: time.Now()}
@@ -154,7 +158,7 @@ func (v *shareView) remove(kv *mvccpb.KeyValue) {
 }
 
 // listOf returns the list to which a key belongs, or nil. v.mu is held.
-func (v *shareView) listOf(kv *mvccpb.KeyValue) *[]shareEntry {
+func (v *shareView) listOf(kv *mvccpb.KeyValue) *[]shardplan.Entry {
 	if shard, ok := v.shardOf(kv); ok {
 		return &v.queues[shard]
 	}
@@ -180,15 +184,15 @@ func (v *shareView) shardOf(kv *mvccpb.KeyValue) (shard int, ok bool) {
 
 // lockOf returns the name of the lock that a key holds or waits for, without the name of the Share and its slash.
 func (v *shareView) lockOf(kv *mvccpb.KeyValue) (lock string, ok bool) {
-	path, _, _, ok := splitKey(string(kv.Key))
+	path, _, _, ok := keys.Split(string(kv.Key))
 	if !ok {
 		return "", false
 	}
-	return strings.CutPrefix(lockName(path), v.name+"/")
+	return strings.CutPrefix(keys.Name(path), v.name+"/")
 }
 
 // registered returns the registrations, oldest first.
-func (v *shareView) registered() []shareEntry {
+func (v *shareView) registered() []shardplan.Entry {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return slices.Clone(v.workers)
@@ -212,13 +216,13 @@ func (v *shareView) overdueFor(worker clientv3.LeaseID) (shards []int) {
 		if len(v.queues[shard]) > 0 || time.Since(release.seen) <= settleTime {
 			continue
 		}
-		witnesses, _ := slices.BinarySearchFunc(v.workers, release.revision, func(e shareEntry, revision int64) int {
-			return cmp.Compare(e.revision, revision)
+		witnesses, _ := slices.BinarySearchFunc(v.workers, release.revision, func(e shardplan.Entry, revision int64) int {
+			return cmp.Compare(e.Revision, revision)
 		})
 
 		// The revision varies the choice, so that a shard does not always go to the worker that a deploy stops next.
 		adopter := (int64(shard) + release.revision) % int64(max(witnesses, 1))
-		if v.workers[adopter].lease == worker {
+		if v.workers[adopter].Lease == worker {
 			shards = append(shards, shard)
 		}
 	}
@@ -236,20 +240,20 @@ const (
 )
 
 // orders returns what the plan asks of a worker, by shard. It also returns the workers that the plan is for.
-func (v *shareView) orders(worker clientv3.LeaseID) (orders []shardOrder, workers []shareEntry) {
+func (v *shareView) orders(worker clientv3.LeaseID) (orders []shardOrder, workers []shardplan.Entry) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
 	orders = make([]shardOrder, v.shards)
-	for shard, owner := range planShards(v.workers, v.queues) {
+	for shard, owner := range shardplan.Owners(v.workers, v.queues) {
 		queue := v.queues[shard]
-		isOwners := func(e shareEntry) bool { return e.lease == owner }
+		isOwners := func(e shardplan.Entry) bool { return e.Lease == owner }
 		switch {
 		case owner == worker:
 			orders[shard] = takeShard
 		case len(queue) == 0:
 			orders[shard] = adoptShard
-		case queue[0].lease == worker && !slices.ContainsFunc(queue, isOwners):
+		case queue[0].Lease == worker && !slices.ContainsFunc(queue, isOwners):
 			orders[shard] = keepShard
 		}
 	}

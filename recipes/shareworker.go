@@ -13,6 +13,10 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/shardplan"
+	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -49,7 +53,7 @@ func (w *shareWorker) run(ctx context.Context) (err error) {
 		return err
 	}
 
-	registered, stop := join(ctx, w.registration.Context())
+	registered, stop := contexts.Merge(ctx, w.registration.Context())
 	defer stop()
 	running, end := context.WithCancelCause(registered)
 	defer end(nil)
@@ -57,7 +61,7 @@ func (w *shareWorker) run(ctx context.Context) (err error) {
 	w.followPlan(running)
 
 	// The registration ends first, so that the others wait for the shards whose functions are slow to return.
-	cleanup, cancel := cleanupContext(ctx)
+	cleanup, cancel := contexts.ForCleanup(ctx)
 	defer cancel()
 	_ = w.registration.Unlock(cleanup) // the end of the session removes it too
 	w.awaitTasks()
@@ -88,10 +92,10 @@ func (w *shareWorker) register(ctx context.Context) (*Hold, error) {
 			return nil, err
 		}
 
-		registrations := w.view.prefix + workersLock + readersDir
+		registrations := w.view.prefix + workersLock + keys.ReadersDir
 		sameCount := clientv3.Compare(clientv3.CreateRevision(registrations).WithPrefix(), "<", revision+1)
 		if workers := w.view.registered(); len(workers) > 0 {
-			sameCount = createdAt(workers[0].key, workers[0].revision)
+			sameCount = txn.CreatedAt(workers[0].Key, workers[0].Revision)
 		}
 
 		hold, err := w.newLock(workersLock, sameCount, func() {}).acquire(ctx, fence.Shared, false)
@@ -123,7 +127,7 @@ func (w *shareWorker) lacksSpace(err error) bool {
 // followPlan starts and stops the tasks of the shards after each change of the view, until ctx ends. The first change
 // comes after the read of rule 3 in share.go.
 func (w *shareWorker) followPlan(ctx context.Context) {
-	var workers []shareEntry // of the last plan
+	var workers []shardplan.Entry // of the last plan
 	var nextAdoption <-chan time.Time
 	var settling <-chan time.Time // nil unless the worker waits for further changes of the workers
 	for {
@@ -236,7 +240,7 @@ func (w *shareWorker) work(ctx, wanted context.Context, shard int, hold *Hold, e
 	var result error
 	awaitLastEvent, wasStopped := func() {}, true
 	defer func() { // also if the function or Notify panics
-		cleanup, cancel := cleanupContext(ctx)
+		cleanup, cancel := contexts.ForCleanup(ctx)
 		defer cancel()
 
 		// The function may have met its successor before the worker has heard of the loss. The release finds that out.

@@ -7,6 +7,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // The store lets a user attach a key to a lease only if the user may write all keys of that lease, and one session can hold
@@ -26,14 +28,14 @@ var errNoLeases = errors.New("recipes: this needs a lease; pass a *clientv3.Clie
 
 // thirdParty changes the places of other clients.
 type thirdParty struct {
-	send   sender
+	send   txn.Sender
 	client *clientv3.Client // for leases; nil if the caller has given only a KV
 }
 
 // newThirdParty returns a thirdParty that sends as Hedge does.
 func newThirdParty(kv clientv3.KV) thirdParty {
 	client, _ := kv.(*clientv3.Client)
-	return thirdParty{send: sendHedged(kv), client: client}
+	return thirdParty{send: txn.Hedged(kv), client: client}
 }
 
 // grant returns a new lease that nobody renews.
@@ -52,7 +54,7 @@ func (t thirdParty) grant(ctx context.Context, ttlSeconds int64) (clientv3.Lease
 
 // revoke ends a lease of grant, even if ctx has ended. If that fails, the lease expires.
 func (t thirdParty) revoke(ctx context.Context, lease clientv3.LeaseID) {
-	ctx, cancel := cleanupContext(ctx)
+	ctx, cancel := contexts.ForCleanup(ctx)
 	defer cancel()
 	_, _ = Hedge(ctx, t.client, func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
 		return t.client.Revoke(ctx, lease)
@@ -62,18 +64,18 @@ func (t thirdParty) revoke(ctx context.Context, lease clientv3.LeaseID) {
 // expireLater gives a lease of keepSeconds to a key that was put without one. In this order, a call that is refused
 // leaves no lease behind, and one that fails here leaves only a small key that keeps nobody out.
 func (t thirdParty) expireLater(ctx context.Context, key string) {
-	ctx, cancel := cleanupContext(ctx)
+	ctx, cancel := contexts.ForCleanup(ctx)
 	defer cancel()
 	lease, err := t.grant(ctx, keepSeconds)
 	if err != nil {
 		return
 	}
 
-	_, _, _ = t.send(coordv1.WithReserve(ctx), transaction{
-		when: []clientv3.Cmp{
-			clientv3.Compare(clientv3.CreateRevision(key), ">", 0),
+	_, _, _ = t.send(coordv1.WithReserve(ctx), txn.Txn{
+		If: []clientv3.Cmp{
+			txn.Exists(key),
 			clientv3.Compare(clientv3.LeaseValue(key), "=", clientv3.NoLease),
 		},
-		then: []clientv3.Op{clientv3.OpPut(key, "", clientv3.WithIgnoreValue(), clientv3.WithLease(lease))},
+		Then: []clientv3.Op{clientv3.OpPut(key, "", clientv3.WithIgnoreValue(), clientv3.WithLease(lease))},
 	})
 }

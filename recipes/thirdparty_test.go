@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // neighbors are two applications that share the names below shop/. Neither may attach a key to the other's lease.
@@ -81,7 +82,7 @@ func (n neighbors) testAsk(name string) {
 			n.Errorf("%s has the asker %+v", who, asker)
 		}
 	}
-	n.wantKept(noteKey(hold.Key()))
+	n.wantKept(keys.Note(hold.Key()))
 
 	testenv.Must(n, second(n.client.Revoke(ctx, n.other.Lease())))
 	n.unlock(n.mustHold(mine.TryLock(ctx)))
@@ -90,7 +91,7 @@ func (n neighbors) testAsk(name string) {
 // The holder learns the reason, and its attempt cannot return, also after the operator's session has ended.
 func (n neighbors) testBreak(name string) {
 	ctx, mine := n.Context(), NewRWMutex(n.shop, name, nil)
-	theirs := NewMutex(n.other, name, &MutexOptions{Attempt: newAttemptID()})
+	theirs := NewMutex(n.other, name, &MutexOptions{Attempt: keys.NewAttempt()})
 	hold := n.lock(theirs)
 	testenv.Must(n, n.shop.Break(ctx, n.place(mine.Places, 0), "it hangs"))
 	n.unlock(n.mustHold(mine.TryLock(ctx)))
@@ -111,7 +112,7 @@ func (n neighbors) enqueue(s *Session, name string, i int) (<-chan term, string)
 	n.Helper()
 	e := NewElection(s, name, nil)
 	outcome := n.campaignLater(n.Context(), e, "candidate")
-	n.awaitKeys(e.path+queueDir, 2*i) // each has its identity in a second key
+	n.awaitKeys(e.path+keys.QueueDir, 2*i) // each has its identity in a second key
 	return outcome, n.place(e.Places, i).Key
 }
 
@@ -147,7 +148,7 @@ func (n neighbors) testTransferToACrashedCandidate(name string) {
 	if now, err := e.Leader(ctx); !errors.Is(err, ErrNoLeader) {
 		n.Errorf("the leader is %v, %v, want none", now.KV, err)
 	}
-	offer, err := n.client.Get(ctx, e.path+holdersDir, clientv3.WithPrefix())
+	offer, err := n.client.Get(ctx, e.path+keys.HoldersDir, clientv3.WithPrefix())
 	if err != nil || len(offer.Kvs) == 0 {
 		n.Fatalf("the keys among the holders are %v, %v, want the offer", offer, err)
 	}
@@ -165,7 +166,7 @@ func (n neighbors) testClaim(name string) {
 	}
 
 	chosen, key := n.enqueue(n.other, name, 1)
-	_, _, attempt, _ := splitKey(key)
+	_, _, attempt, _ := keys.Split(key)
 	testenv.Must(n, n.claim(leader.Hold()).Transfer(ctx, attempt))
 	next := <-chosen
 	testenv.Must(n, next.err)

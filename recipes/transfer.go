@@ -13,6 +13,9 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // A transfer is one transaction, which ends the leadership and takes the successor out of the queue. Usually it also puts
@@ -20,7 +23,6 @@ import (
 // holders that keeps all other candidates out, and makes nobody the leader. The successor notices that it has left the
 // queue, and replaces the offer with its own keys. If it gives up, it deletes the offer together with its other keys.
 const (
-	offerSuffix = "/o" // below the key that the successor will have
 	// offerSeconds is how long a successor that has crashed keeps the others out. One that runs needs a few milliseconds,
 	// or up to 20 s while a member is degraded.
 	offerSeconds = 30
@@ -36,15 +38,15 @@ func (l *Leadership) Transfer(ctx context.Context, candidate string) error {
 	if e.inEtcdLayout() {
 		return errors.New("recipes: there is no transfer in etcd's layout")
 	}
-	queue := e.path + queueDir
+	queue := e.path + keys.QueueDir
 	id, queued := strings.CutPrefix(candidate, queue)
-	if !queued || !isAttemptID(id) || e.key == e.path+holdersDir+id {
+	if !queued || !keys.IsAttempt(id) || e.key == e.path+keys.HoldersDir+id {
 		return fmt.Errorf("recipes: transfer in %s to %q: %w", e.path, candidate, ErrNoCandidate)
 	}
 	if err := l.hold.end(); err != nil {
 		return err
 	}
-	ctx, stop := join(coordv1.WithReserve(ctx), e.session.ctx)
+	ctx, stop := contexts.Merge(coordv1.WithReserve(ctx), e.session.ctx)
 	defer stop()
 	err := e.session.retry(ctx, func(ctx context.Context) error { return e.appoint(ctx, id) })
 	if err != nil {
@@ -64,19 +66,19 @@ type successor struct {
 func (s successor) puts(key string, lease clientv3.LeaseID) []clientv3.Op {
 	return []clientv3.Op{
 		clientv3.OpPut(key, string(s.queued.Value), clientv3.WithLease(lease)),
-		clientv3.OpPut(key+aboutSuffix, string(s.about.Value), clientv3.WithLease(lease)),
+		clientv3.OpPut(key+keys.AboutSuffix, string(s.about.Value), clientv3.WithLease(lease)),
 	}
 }
 
 // appoint makes a candidate the leader instead of e, with the candidate's own lease and value.
 func (e *entry) appoint(ctx context.Context, id string) error {
-	from, to := e.path+queueDir+id, e.path+holdersDir+id
-	reads := []clientv3.Op{clientv3.OpGet(from), clientv3.OpGet(from + aboutSuffix), clientv3.OpGet(to, clientv3.WithPrefix())}
-	found, err := e.session.hedged(ctx, transaction{then: reads})
+	from, to := e.path+keys.QueueDir+id, e.path+keys.HoldersDir+id
+	reads := []clientv3.Op{clientv3.OpGet(from), clientv3.OpGet(from + keys.AboutSuffix), clientv3.OpGet(to, clientv3.WithPrefix())}
+	found, err := e.session.hedged(ctx, txn.Txn{Then: reads})
 	if err != nil {
 		return err
 	}
-	candidate, about, appointed := keyOf(found, 0), keyOf(found, 1), keyOf(found, 2)
+	candidate, about, appointed := txn.Key(found, 0), txn.Key(found, 1), txn.Key(found, 2)
 	switch {
 	case appointed != nil:
 		return nil // an earlier try did it; its reply was lost
@@ -86,15 +88,15 @@ func (e *entry) appoint(ctx context.Context, id string) error {
 
 	next := successor{queued: candidate, about: about, key: to}
 	grant, tombstone := next.puts(to, clientv3.LeaseID(candidate.Lease)), e.session.put(e.tombstone(), "")
-	if e.outlivesMirror && isPending(about) && len(candidate.Value) <= maxValueInGrant {
-		grant = []clientv3.Op{e.passLeaderKey(next, leaderKey(e.path, id), grant)}
+	if e.outlivesMirror && keys.IsPending(about) && len(candidate.Value) <= maxValueInGrant {
+		grant = []clientv3.Op{e.passLeaderKey(next, keys.Leader(e.path, id), grant)}
 	}
 
 	err = e.handOver(ctx, next, e.deletes(), append(grant, tombstone))
 	switch {
 	case storeerr.Is(err, rpctypes.ErrLeaseNotFound):
 		return ErrNoCandidate // the candidate's lease has just ended
-	case isDenied(err):
+	case txn.IsDenied(err):
 		return e.offer(ctx, next)
 	}
 	return err
@@ -103,11 +105,11 @@ func (e *entry) appoint(ctx context.Context, id string) error {
 // passLeaderKey returns a grant after which the successor leads at once, with its leader key, so that observers see no gap. If
 // anything but e's leader key is below <name>/, the pending grant is written instead.
 func (e *entry) passLeaderKey(next successor, key string, pending []clientv3.Op) clientv3.Op {
-	path, lease := etcdPath(e.name()), clientv3.WithLease(clientv3.LeaseID(next.queued.Lease))
-	isAlone := []clientv3.Cmp{absent(path).WithRange(e.mirror), absent(e.mirror + "\x00").WithRange(clientv3.GetPrefixRangeEnd(path))}
+	path, lease := keys.EtcdPath(e.name()), clientv3.WithLease(clientv3.LeaseID(next.queued.Lease))
+	isAlone := []clientv3.Cmp{txn.Absent(path).WithRange(e.mirror), txn.Absent(e.mirror + "\x00").WithRange(clientv3.GetPrefixRangeEnd(path))}
 	leading := []clientv3.Op{
 		clientv3.OpPut(next.key, string(next.queued.Value), lease),
-		clientv3.OpPut(next.key+aboutSuffix, withoutPending(next.about), lease),
+		clientv3.OpPut(next.key+keys.AboutSuffix, withoutPending(next.about), lease),
 		clientv3.OpPut(key, string(next.queued.Value), lease),
 	}
 	return clientv3.OpTxn(isAlone, leading, pending)
@@ -121,7 +123,7 @@ func (e *entry) offer(ctx context.Context, next successor) error {
 		return err
 	}
 
-	offer := next.puts(next.key+offerSuffix, lease)
+	offer := next.puts(next.key+keys.OfferSuffix, lease)
 	if !e.session.attached {
 		return e.handOver(ctx, next, e.deletes(), append(offer, e.session.put(e.tombstone(), "")))
 	}
@@ -130,8 +132,8 @@ func (e *entry) offer(ctx context.Context, next successor) error {
 	// deletes itself.
 	puts := slices.Concat(offer, []clientv3.Op{clientv3.OpPut(e.tombstone(), "")})
 	err = e.handOver(ctx, next, e.deletes(), puts)
-	if isDenied(err) {
-		err = e.handOver(ctx, next, deletePrefixes(e.key), puts)
+	if txn.IsDenied(err) {
+		err = e.handOver(ctx, next, txn.DeletePrefixes(e.key), puts)
 	}
 	if err == nil {
 		own.expireLater(ctx, e.tombstone())
@@ -142,13 +144,13 @@ func (e *entry) offer(ctx context.Context, next successor) error {
 // handOver takes the successor out of the queue, and commits deletes and puts, if e still leads and the successor still waits.
 func (e *entry) handOver(ctx context.Context, next successor, deletes, puts []clientv3.Op) error {
 	resp, err := e.session.client.Txn(ctx).
-		If(e.guard(), unchanged(next.queued)).
-		Then(slices.Concat(deletes, deletePrefixes(string(next.queued.Key)), puts)...).
+		If(e.guard(), txn.Unchanged(next.queued)).
+		Then(slices.Concat(deletes, txn.DeletePrefixes(string(next.queued.Key)), puts)...).
 		Else(clientv3.OpGet(next.key, clientv3.WithPrefix()), clientv3.OpGet(e.key)).Commit()
 	switch {
-	case err != nil || resp.Succeeded || keyOf(resp, 0) != nil: // the last: an earlier try did it meanwhile
+	case err != nil || resp.Succeeded || txn.Key(resp, 0) != nil: // the last: an earlier try did it meanwhile
 		return err
-	case keyOf(resp, 1).GetCreateRevision() != e.revision:
+	case txn.Key(resp, 1).GetCreateRevision() != e.revision:
 		return e.lost()
 	}
 	return ErrNoCandidate
@@ -159,20 +161,20 @@ func (p *grantRequest) acceptOffer(ctx context.Context) error {
 	if p.what != electionKind {
 		return nil
 	}
-	h, key := p.holding, p.holding.key+offerSuffix
-	found, err := p.session.read(ctx, clientv3.OpGet(key), clientv3.OpGet(key+aboutSuffix))
+	h, key := p.holding, p.holding.key+keys.OfferSuffix
+	found, err := p.session.read(ctx, clientv3.OpGet(key), clientv3.OpGet(key+keys.AboutSuffix))
 	if err != nil {
 		return err
 	}
-	offer := successor{queued: keyOf(found, 0), about: keyOf(found, 1)}
+	offer := successor{queued: txn.Key(found, 0), about: txn.Key(found, 1)}
 	if offer.queued == nil || offer.about == nil {
 		return nil
 	}
 
 	h.value = string(offer.queued.Value)
-	_, err = h.create(coordv1.WithReserve(ctx), transaction{
-		when: []clientv3.Cmp{unchanged(offer.queued)},
-		then: slices.Concat(deletePrefixes(key), offer.puts(h.key, p.session.lease)),
+	_, err = h.create(coordv1.WithReserve(ctx), txn.Txn{
+		If:   []clientv3.Cmp{txn.Unchanged(offer.queued)},
+		Then: slices.Concat(txn.DeletePrefixes(key), offer.puts(h.key, p.session.lease)),
 	}, h.commit)
 	return err
 }

@@ -9,6 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // A leader transfers to a candidate that gives up at that moment. That candidate must not become the leader
@@ -25,7 +27,7 @@ func TestTransferToACancelledCandidate(t *testing.T) {
 	candidate := ""
 	for candidate == "" {
 		for _, ev := range (<-watch).Events {
-			if key := string(ev.Kv.Key); strings.Contains(key, queueDir) && !strings.HasSuffix(key, aboutSuffix) {
+			if key := string(ev.Kv.Key); strings.Contains(key, keys.QueueDir) && !strings.HasSuffix(key, keys.AboutSuffix) {
 				candidate = key
 			}
 		}
@@ -43,8 +45,8 @@ func TestTransferToACancelledCandidate(t *testing.T) {
 	if o := <-candidacy; !errors.Is(o.err, context.Canceled) {
 		t.Fatalf("the campaign of a candidate that gave up: %v, want Canceled", o.err)
 	}
-	f.awaitKeys(options.Prefix+"/office"+queueDir, 0) // a slow removal goes on after Campaign has returned
-	f.awaitKeys(options.Prefix+"/office"+holdersDir, 0)
+	f.awaitKeys(options.Prefix+"/office"+keys.QueueDir, 0) // a slow removal goes on after Campaign has returned
+	f.awaitKeys(options.Prefix+"/office"+keys.HoldersDir, 0)
 	if now, err := NewElection(f.session, "office", options).Leader(t.Context()); !errors.Is(err, ErrNoLeader) {
 		t.Errorf("the leader is %v, %v, want none", now.KV, err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // aside returns a fixture with its own client, whose calls go through intercept.
@@ -40,12 +41,12 @@ func TestTurnsInANamespace(t *testing.T) {
 	held := f.lock(a)
 	for range 3 {
 		later := f.lockLater(t.Context(), b)
-		f.awaitKeys(within+b.path+queueDir, 2)
+		f.awaitKeys(within+b.path+keys.QueueDir, 2)
 		f.unlock(held)
 		held, a, b = f.await(later), b, a
 	}
 	f.unlock(held)
-	f.empty(a.path, queueDir)
+	f.empty(a.path, keys.QueueDir)
 }
 
 // During an upgrade of a cluster, only some of its members report turns.

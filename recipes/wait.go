@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // waiter is an entry on its way through a queue, until it is first.
@@ -65,14 +66,14 @@ func (l prefixQueue) reads(e *entry) []clientv3.Op {
 }
 
 func (l prefixQueue) ahead(_ context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error) {
-	if newest := keyOf(resp, 0); newest != nil && !e.isOwn(newest) {
+	if newest := txn.Key(resp, 0); newest != nil && !e.isOwn(newest) {
 		return predecessorOf(newest, resp), nil
 	}
 	return nil, nil
 }
 
 func (l prefixQueue) free(context.Context, *entry) ([]clientv3.Cmp, error) {
-	return []clientv3.Cmp{absent(string(l)).WithPrefix()}, nil
+	return []clientv3.Cmp{txn.Absent(string(l)).WithPrefix()}, nil
 }
 
 func (l prefixQueue) ownPrefix() string { return string(l) }
@@ -109,9 +110,9 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 	}
 	_, plain := w.queue.(prefixQueue)
 	for {
-		t := transaction{when: w.when, then: slices.Concat(w.queue.reads(w.entry), w.puts, w.otherKinds.ops())}
+		t := txn.Txn{If: w.when, Then: slices.Concat(w.queue.reads(w.entry), w.puts, w.otherKinds.ops())}
 		if onlyIfFree {
-			if t.when, err = w.queue.free(ctx, w.entry); err != nil {
+			if t.If, err = w.queue.free(ctx, w.entry); err != nil {
 				return nil, err
 			}
 		}
@@ -129,7 +130,7 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 		case onlyIfFree: // another entry came after the read of free: try again
 		case w.session.attached && w.mirror != "":
 			// An earlier hold of this lease lost only its key in etcd's layout. Delete its other key.
-			if _, err := w.session.applyIf(ctx, absent(w.key), deletePrefixes(w.mirror)...); err != nil {
+			if _, err := w.session.applyIf(ctx, txn.Absent(w.key), txn.DeletePrefixes(w.mirror)...); err != nil {
 				return nil, err
 			}
 		default:
@@ -246,12 +247,12 @@ func (w *waiter) awaitTurn(ctx context.Context) *pb.ResponseHeader {
 	defer cancel()
 
 	var waiting atomic.Int32 // a call that has failed, as during an election, makes room for another one
-	maxCopies := min(endpointsOf(w.session.client)/2, maxTurnCopies)
+	maxCopies := min(txn.Endpoints(w.session.client)/2, maxTurnCopies)
 	another := func() bool { return int(waiting.Load()) <= maxCopies }
 	told, _ := hedgeIf(ctx, w.session, another, func(ctx context.Context, _ bool) (reply, error) { // the caller reads after an error
 		waiting.Add(1)
 		defer waiting.Add(-1)
-		return w.untilTurn(ctx, transaction{when: []clientv3.Cmp{w.guard()}})
+		return w.untilTurn(ctx, txn.Txn{If: []clientv3.Cmp{w.guard()}})
 	})
 	return told.turn
 }
@@ -265,10 +266,10 @@ const maxTurnCopies = 2
 //
 // A turn needs no further read. It reports a revision at which the queue had w's key and no older one, and an older key
 // cannot appear later.
-func (w *waiter) untilTurn(ctx context.Context, t transaction) (reply, error) {
+func (w *waiter) untilTurn(ctx context.Context, t txn.Txn) (reply, error) {
 	var written txnRecorder
 	client, maxWait := w.session.client, w.session.requestTimeout()*3/4
-	_, _ = t.commit(ctx, clientv3.NewKVFromKVClient(&written, client))
+	_, _ = t.Commit(ctx, clientv3.NewKVFromKVClient(&written, client))
 	answer, err := coordv1.NewTurnsClient(client.ActiveConnection()).Enter(ctx, &coordv1.EnterRequest{
 		Txn: written.txn, Queue: []byte(w.queue.ownPrefix()), Key: []byte(w.key), WaitMs: uint32(maxWait.Milliseconds()),
 	}, written.options...)
@@ -304,7 +305,7 @@ func (w *waiter) awaitGone(ctx context.Context, p predecessor) error {
 		// If the revisions are equal, p existed when the watch began.
 		if resp.Err() == nil && resp.Created && !coordd && resp.Header.Revision != p.seen {
 			now, err := w.read(ctx, clientv3.OpGet(p.key, clientv3.WithKeysOnly()))
-			if err != nil || keyOf(now, 0).GetCreateRevision() != p.revision {
+			if err != nil || txn.Key(now, 0).GetCreateRevision() != p.revision {
 				return err
 			}
 		}

@@ -6,6 +6,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // A lock, a semaphore and an election of one name do not exclude each other, because programs may nest them. More often
@@ -69,11 +72,11 @@ func (o *object) otherKinds() *kindQuery {
 	q := &kindQuery{kinds: make([]string, 0, others), reads: make([]clientv3.Op, 0, others)}
 	name, hasDefaultPrefix := o.name(), o.inEtcdLayout()
 	for _, k := range []struct{ name, prefix, holders string }{
-		{lockKind, DefaultLockPrefix, queueDir},
-		{semaphoreKind, DefaultSemaphorePrefix, holdersDir},
-		{electionKind, DefaultElectionPrefix, holdersDir},
+		{lockKind, DefaultLockPrefix, keys.QueueDir},
+		{semaphoreKind, DefaultSemaphorePrefix, keys.HoldersDir},
+		{electionKind, DefaultElectionPrefix, keys.HoldersDir},
 	} {
-		switch path, err := pathOf(k.prefix, name); {
+		switch path, err := keys.Path(k.prefix, name); {
 		case err != nil:
 			return nil
 		case path == o.path:
@@ -122,7 +125,7 @@ func (o *object) readOtherKindsInUse(ctx context.Context, q *kindQuery) (inUse [
 	}
 
 	for i, kind := range q.kinds {
-		if firstOf(q.answers[i:]) != nil {
+		if txn.First(q.answers[i:]) != nil {
 			inUse = append(inUse, kind)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/coordd/coordd/recipes/connection"
+	"github.com/coordd/coordd/recipes/internal/contexts"
 )
 
 // rewatchDelay is the delay before a new watch after one broke.
@@ -39,7 +40,7 @@ func (s *Session) watchOn(
 		stream := current.Load()
 		stream.watches.Add(1)
 		defer stream.watches.Add(-1)
-		watchCtx, stop := join(stream.ctx, ctx)
+		watchCtx, stop := contexts.Merge(stream.ctx, ctx)
 		defer stop()
 		unanswered := stream.unanswered(timeout, stop)
 		defer unanswered()
@@ -117,7 +118,7 @@ func (s *Session) untilRestore(ctx context.Context) (context.Context, context.Ca
 	case conn == nil: // coordd's own client ends with its store
 		return ctx, func() {}
 	case s.epoch.denied == nil && s.ctx.Err() == nil:
-		return join(ctx, s.ctx)
+		return contexts.Merge(ctx, s.ctx)
 	}
 
 	ctx, cancel := context.WithCancel(ctx)

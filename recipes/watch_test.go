@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // The first watch stream delivers nothing, as when the client hangs while it ends a stream. The waiter still gets the
@@ -41,7 +43,7 @@ func TestSilentStreamIsReplaced(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	e := f.election(f.session)
-	m := &mute{e.path + holdersDir, make(chan struct{})}
+	m := &mute{e.path + keys.HoldersDir, make(chan struct{})}
 	leader := f.campaign(e, "first")
 	next := f.campaignLater(t.Context(), f.election(openSession(t, dial(t, startServer(t), m.option()), 3)), "second")
 	<-m.fallen

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 func TestSessionKnowsItsStore(t *testing.T) {
@@ -120,7 +121,7 @@ func TestWaiterDeletedInALongQueue(t *testing.T) {
 		m := f.mutex(f.session, "one")
 		var others []clientv3.Op
 		for i := range shortQueue + 1 {
-			others = append(others, clientv3.OpPut(fmt.Sprintf("%s%s%02d", m.path, writersDir, i), ""))
+			others = append(others, clientv3.OpPut(fmt.Sprintf("%s%s%02d", m.path, keys.WritersDir, i), ""))
 		}
 		if _, err := f.client.Txn(f.Context()).Then(others...).Commit(); err != nil {
 			f.Fatal(err)

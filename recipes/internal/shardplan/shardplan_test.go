@@ -1,4 +1,4 @@
-package recipes
+package shardplan
 
 import (
 	"math/rand/v2"
@@ -8,26 +8,26 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// planState is the input of planShards.
+// planState is the input of Owners.
 type planState struct {
-	workers  []shareEntry
-	queues   [][]shareEntry
+	workers  []Entry
+	queues   [][]Entry
 	revision int64
 }
 
-func (s *planState) plan() []clientv3.LeaseID { return planShards(s.workers, s.queues) }
+func (s *planState) plan() []clientv3.LeaseID { return Owners(s.workers, s.queues) }
 
 // give makes a lease the holder of a shard.
 func (s *planState) give(shard int, lease clientv3.LeaseID) {
 	s.revision++
-	s.queues[shard] = []shareEntry{{lease: lease, revision: s.revision}}
+	s.queues[shard] = []Entry{{Lease: lease, Revision: s.revision}}
 }
 
 // randomPlanState has free shards, shards of workers, and shards of leases that are no workers.
 func randomPlanState(random *rand.Rand) *planState {
-	s := &planState{queues: make([][]shareEntry, 1+random.IntN(40))}
+	s := &planState{queues: make([][]Entry, 1+random.IntN(40))}
 	for _, i := range random.Perm(1 + random.IntN(12)) {
-		s.workers = append(s.workers, shareEntry{lease: clientv3.LeaseID(i + 1)})
+		s.workers = append(s.workers, Entry{Lease: clientv3.LeaseID(i + 1)})
 	}
 	for _, shard := range random.Perm(len(s.queues)) {
 		if random.IntN(4) > 0 {
@@ -52,18 +52,18 @@ func TestPlanIsEvenAndLetsHoldersKeep(t *testing.T) {
 		shares, least, total := sharesOf(owners), len(owners)/len(s.workers), 0
 
 		for _, worker := range s.workers {
-			share, held, kept := shares[worker.lease], 0, 0
+			share, held, kept := shares[worker.Lease], 0, 0
 			total += share
 			for shard, queue := range s.queues {
-				if len(queue) > 0 && queue[0].lease == worker.lease {
+				if len(queue) > 0 && queue[0].Lease == worker.Lease {
 					held++
-					if owners[shard] == worker.lease {
+					if owners[shard] == worker.Lease {
 						kept++
 					}
 				}
 			}
 			if share < least || share > least+1 || kept != min(held, share) {
-				t.Fatalf("seed %d: worker %d holds %d shards, and keeps %d in the plan %v", seed, worker.lease, held, kept, owners)
+				t.Fatalf("seed %d: worker %d holds %d shards, and keeps %d in the plan %v", seed, worker.Lease, held, kept, owners)
 			}
 		}
 		if total != len(owners) {
@@ -83,7 +83,7 @@ func TestStepsDoNotChangeThePlan(t *testing.T) {
 			switch shard := random.IntN(len(owners)); {
 			case len(s.queues[shard]) == 0:
 				s.give(shard, owners[shard])
-			case s.queues[shard][0].lease != owners[shard]:
+			case s.queues[shard][0].Lease != owners[shard]:
 				s.queues[shard] = nil
 			}
 			if now := s.plan(); !slices.Equal(now, owners) {
@@ -102,7 +102,7 @@ func TestPlanMovesOnlyTheShardsOfWhoComesOrGoes(t *testing.T) {
 			s.give(shard, owner)
 		}
 
-		changed := shareEntry{lease: 100}
+		changed := Entry{Lease: 100}
 		if i := random.IntN(2 * len(s.workers)); i < len(s.workers) {
 			changed = s.workers[i]
 			s.workers = slices.Delete(s.workers, i, i+1)
@@ -111,8 +111,8 @@ func TestPlanMovesOnlyTheShardsOfWhoComesOrGoes(t *testing.T) {
 		}
 
 		for shard, owner := range s.plan() {
-			if owner != before[shard] && owner != changed.lease && before[shard] != changed.lease {
-				t.Fatalf("seed %d: %d comes or goes, and shard %d moves from %d to %d", seed, changed.lease, shard, before[shard], owner)
+			if owner != before[shard] && owner != changed.Lease && before[shard] != changed.Lease {
+				t.Fatalf("seed %d: %d comes or goes, and shard %d moves from %d to %d", seed, changed.Lease, shard, before[shard], owner)
 			}
 		}
 	}

@@ -1,0 +1,51 @@
+package txn
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/hedging"
+)
+
+// Reads is a KV whose Get is hedged, for one call without a session. A list can need thousands of reads, and a third
+// of them reach the member that is degraded. So the delay follows how long the last answer took.
+type Reads struct {
+	clientv3.KV
+	endpoints int
+	delay     atomic.Int64 // a time.Duration
+}
+
+// NewReads returns kv itself if it is hedged already.
+func NewReads(kv clientv3.KV) *Reads {
+	if h, ok := kv.(*Reads); ok {
+		return h
+	}
+	h := &Reads{KV: kv, endpoints: Endpoints(kv)}
+	h.delay.Store(int64(hedging.DefaultDelay))
+	return h
+}
+
+// Get is the hedged Get of the KV.
+func (h *Reads) Get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	return HedgeRead(ctx, h, func(ctx context.Context) (*clientv3.GetResponse, error) { return h.KV.Get(ctx, key, opts...) })
+}
+
+// Read is a Reader.
+func (h *Reads) Read(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
+	return HedgeRead(ctx, h, func(ctx context.Context) (*clientv3.TxnResponse, error) { return h.Txn(ctx).Then(reads...).Commit() })
+}
+
+// HedgeRead hedges any other read as h hedges its own.
+func HedgeRead[T any](ctx context.Context, h *Reads, read func(context.Context) (T, error)) (T, error) {
+	return hedging.Send(ctx, connectionOf(h.KV), h.endpoints, time.Duration(h.delay.Load()), func(ctx context.Context) (T, error) {
+		sent := time.Now()
+		answer, err := read(ctx)
+		if err == nil {
+			h.delay.Store(int64(min(max(4*time.Since(sent), hedging.MinDelay), hedging.MaxDelay)))
+		}
+		return answer, err
+	})
+}
