@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -30,7 +31,7 @@ func nextToken(t *testing.T, client *clientv3.Client) fence.Token {
 
 func readEpoch(t *testing.T, client *clientv3.Client) uint64 {
 	t.Helper()
-	epoch, _, err := recipes.ReadEpoch(t.Context(), client)
+	epoch, _, err := admin.ReadEpoch(t.Context(), client)
 	check(t, err)
 	return epoch
 }
@@ -152,7 +153,7 @@ func TestFullStoreWithUsersGetsAnEpochAfterARestart(t *testing.T) {
 	stop()
 
 	server, _ = serveUntilCleanup(t, cfg)
-	if _, _, err := recipes.ReadEpoch(ctx, connectTo(t, server)); err == nil || server.storage.Store.HasEpoch() {
+	if _, _, err := admin.ReadEpoch(ctx, connectTo(t, server)); err == nil || server.storage.Store.HasEpoch() {
 		t.Errorf("a client without a user got %v, want a refusal that writes nothing", err)
 	}
 	app, err := clientv3.New(clientv3.Config{Endpoints: server.ClientURLs(), Username: "app", Password: "password"})

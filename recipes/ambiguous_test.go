@@ -15,6 +15,7 @@ import (
 
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/scan"
 )
 
 // These tests check requests that arrive late. Each test holds back a transaction, lets its repetition succeed, and
@@ -451,7 +452,7 @@ func TestListReadsOneRevision(t *testing.T) {
 	f := newFixture(t)
 	prefix := f.options.Prefix
 	var ops []clientv3.Op
-	for range 2*listPage + 100 {
+	for range 2*scan.PageKeys + 100 {
 		ops = append(ops, clientv3.OpPut(prefix+"/one"+keys.WritersDir+keys.NewAttempt(), ""))
 		if len(ops) == 100 {
 			if _, err := f.client.Txn(t.Context()).Then(ops...).Commit(); err != nil {
@@ -460,8 +461,8 @@ func TestListReadsOneRevision(t *testing.T) {
 			ops = nil
 		}
 	}
-	all, err := List(t.Context(), growingKV{f.client, prefix + "/two" + keys.WritersDir + keys.NewAttempt()}, prefix)
-	if err != nil || len(all) != 1 || len(all[0].Places) != 2*listPage+100 {
+	all, err := Tools.List(t.Context(), growingKV{f.client, prefix + "/two" + keys.WritersDir + keys.NewAttempt()}, prefix)
+	if err != nil || len(all) != 1 || len(all[0].Places) != 2*scan.PageKeys+100 {
 		t.Errorf("List returned %d names, %v, want one with all places", len(all), err)
 	}
 }

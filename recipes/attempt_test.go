@@ -15,7 +15,7 @@ import (
 // borrow returns another session over the fixture's lease, as a server has for each call of its client.
 func (f *fixture) borrow(o *SessionOptions) *Session {
 	f.Helper()
-	s, err := BorrowSession(f.Context(), f.client, f.session.Lease(), f.session.epoch.number, o)
+	s, err := BorrowSession(f.Context(), f.client, f.session.Lease(), f.session.epoch.Number, o)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func (f *fixture) leaveWaiting(kind Kind, attempt string) {
 
 // Withdraw has read that the attempt waits, or has no key. Before its removal arrives, another process reports a grant.
 func TestWithdrawRemovesNoGrant(t *testing.T) {
-	for _, kind := range Kinds()[:3] {
+	for _, kind := range Tools.Kinds()[:3] {
 		for _, waited := range []bool{true, false} {
 			var faults faults
 			f, attempt := newFixture(t, faults.option()), keys.NewAttempt()
@@ -110,10 +110,10 @@ func TestWithdrawWithoutSpace(t *testing.T) {
 
 func TestAttemptRefusesBadArguments(t *testing.T) {
 	f := newFixture(t)
-	lock := Kinds()[0]
+	lock := Tools.Kinds()[0]
 	for _, a := range []*Attempt{
 		NewAttempt(f.session, lock, "n", ""), NewAttempt(f.session, lock, "n", "../x"), NewAttempt(f.session, lock, "", keys.NewAttempt()),
-		NewAttempt(f.session, Kinds()[3], "n", keys.NewAttempt()), NewAttempt(f.session, Kind{}, "n", keys.NewAttempt()),
+		NewAttempt(f.session, Tools.Kinds()[3], "n", keys.NewAttempt()), NewAttempt(f.session, Kind{}, "n", keys.NewAttempt()),
 	} {
 		if existed, err := a.Release(f.Context()); existed || err == nil {
 			t.Errorf("Release of %s returned %t, %v", a.of.path, existed, err)

@@ -102,7 +102,7 @@ func TestOddNames(t *testing.T) {
 				f.Errorf("TryLock of %.20q: %v", name, err)
 			}
 		}
-		all, err := List(f.Context(), f.client, f.options.Prefix)
+		all, err := Tools.List(f.Context(), f.client, f.options.Prefix)
 		if err != nil || len(all) != len(names) {
 			f.Fatalf("List returned %d names, %v", len(all), err)
 		}
@@ -410,7 +410,7 @@ func TestBadEpoch(t *testing.T) {
 	f.store(EpochKey, "garbage")
 	f.refuse([]refusal{
 		{"NewSession with an invalid epoch", func(ctx context.Context) error { _, err := NewSession(ctx, f.client, nil); return err }, nil},
-		{"BumpEpoch of an invalid epoch", func(ctx context.Context) error { _, err := BumpEpoch(ctx, f.client); return err }, nil},
+		{"BumpEpoch of an invalid epoch", func(ctx context.Context) error { _, err := Tools.BumpEpoch(ctx, f.client); return err }, nil},
 	})
 	if leases, err := f.client.Leases(f.Context()); err != nil || len(leases.Leases) != 1 {
 		t.Errorf("the store has leases %v, %v, want one", leases, err)

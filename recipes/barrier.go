@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -92,15 +91,4 @@ func (b *Barrier) Wait(ctx context.Context) error {
 			return slices.ContainsFunc(changes, func(ev *clientv3.Event) bool { return len(ev.Kv.Value) == 0 }), nil
 		})
 	})
-}
-
-// barrierPlace returns who closed the barrier with this key; closed is false if the barrier is open.
-func barrierPlace(kv *mvccpb.KeyValue) (p Place, closed bool) {
-	var hold keys.ClosedValue
-	if json.Unmarshal(kv.Value, &hold) != nil || hold.Attempt == "" {
-		return Place{}, false
-	}
-	p = Place{Key: string(kv.Key), Revision: kv.CreateRevision, Lease: clientv3.LeaseID(kv.Lease), State: Holding}
-	_ = json.Unmarshal(hold.Holder, &p.Holder)
-	return p, true
 }

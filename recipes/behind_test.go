@@ -181,7 +181,7 @@ func TestMemberWithoutALeaderLeavesNoTombstone(t *testing.T) {
 	f.empty(m.path, "/")
 }
 
-// Break takes three requests, so with three endpoints one of them always reaches the member that is frozen.
+// Tools.Break takes three requests, so with three endpoints one of them always reaches the member that is frozen.
 func TestBreakBesideAFrozenMember(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

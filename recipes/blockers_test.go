@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 )
 
 // putKeys puts plain keys.
@@ -43,7 +44,7 @@ func numbered(format string, n int) (keys []string) {
 // listed returns the places of a name, as a client lists them.
 func (f *fixture) listed(c *clientv3.Client, name string) []Place {
 	f.Helper()
-	all, err := ListLocks(f.Context(), c)
+	all, err := listKind(f.Context(), c, lockKind, DefaultLockPrefix)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -157,7 +158,7 @@ func TestWaiterBehindAForeignKey(t *testing.T) {
 				f.Errorf("the waiter is blocked by %q, want %q", p.BlockedBy, key)
 			}
 		}
-		all, err := List(ctx, f.client, DefaultLockPrefix)
+		all, err := Tools.List(ctx, f.client, DefaultLockPrefix)
 		if at := slices.IndexFunc(all, func(l Listing) bool { return l.Name == name }); at < 0 || all[at].Places[1].State != Waiting {
 			f.Errorf("List = %+v, %v", all, err)
 		}
@@ -177,7 +178,7 @@ func TestWaiterBehindAForeignKey(t *testing.T) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		if err := Break(ctx, f.client, key, kv.CreateRevision, Holder{}); !errors.Is(err, ErrKeyDeleted) || f.countKeys(key) != 1 {
+		if err := Tools.Break(ctx, f.client, key, kv.CreateRevision, Holder{}); !errors.Is(err, ErrKeyDeleted) || f.countKeys(key) != 1 {
 			f.Errorf("Break of the foreign key: %v", err)
 		}
 		if _, err := f.client.Delete(ctx, key); err != nil {
@@ -240,7 +241,7 @@ func TestListsReadFewKeysBelowAName(t *testing.T) {
 	f := newOwnStoreFixture(t)
 	f.putKeys(numbered("flat/item-%d", 1000))
 	f.putKeys(append(numbered("nested/data/%d", 1000), "nested/state"))
-	f.putKeys(numbered("wide/%d/data", 2*lastEtcdPage))
+	f.putKeys(numbered("wide/%d/data", 2*places.LastEtcdPage))
 	for _, name := range []string{"flat", "nested", "wide", "newer"} {
 		f.lockLater(f.Context(), f.inBoth(f.session, name, false))
 		f.awaitKeys(DefaultLockPrefix+"/"+name+keys.QueueDir, 1)
@@ -249,7 +250,7 @@ func TestListsReadFewKeysBelowAName(t *testing.T) {
 	for name, c := range map[string]struct {
 		state string
 		most  int64
-	}{"flat": {"holding", 2000}, "nested": {"holding", 100}, "newer": {"holding", 100}, "wide": {"unknown", 2 * lastEtcdPage}} {
+	}{"flat": {"holding", 2000}, "nested": {"holding", 100}, "newer": {"holding", 100}, "wide": {"unknown", 2 * places.LastEtcdPage}} {
 		var faults faults
 		var keys atomic.Int64
 		s := openSession(t, dial(t, f.client.Endpoints()[0], faults.option()), 60)

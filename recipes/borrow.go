@@ -32,7 +32,7 @@ func BorrowSession(ctx context.Context, client *clientv3.Client, lease clientv3.
 	if s.epoch.denied != nil {
 		return nil, s.epoch.denied
 	}
-	if s.epoch.number != epoch {
+	if s.epoch.Number != epoch {
 		s.end(ErrEpochChanged)
 		return nil, context.Cause(s.ctx)
 	}

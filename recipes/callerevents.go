@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/coordd/coordd/recipes/internal/keys"
@@ -18,9 +17,8 @@ func (c *caller) notify(state State, after time.Duration, err error) {
 		return
 	}
 
-	t, kinds := c.target, Kinds()
-	kind := kinds[slices.IndexFunc(kinds, func(k Kind) bool { return k.Name == t.kind })]
-	path, _ := keys.Path(kind.Prefix, t.name) // an invalid name is the error of the call
+	t := c.target
+	path, _ := keys.Path(t.defaultPrefix(), t.name) // an invalid name is the error of the call
 	(*c.Notify)(Event{State: state, Kind: t.kind, Name: t.name, What: t.kind + " " + path, After: after, Err: err})
 }
 

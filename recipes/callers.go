@@ -52,6 +52,16 @@ const maxSessionCallers = 128
 // target is what a caller waits for.
 type target struct{ kind, name string }
 
+func (t target) defaultPrefix() string {
+	switch t.kind {
+	case semaphoreKind:
+		return DefaultSemaphorePrefix
+	case electionKind:
+		return DefaultElectionPrefix
+	}
+	return DefaultLockPrefix
+}
+
 func (t target) isHeldBy(h *Hold) bool { return t == target{h.entry.what, h.entry.name()} }
 
 // joinSession returns a session that has room for one more caller, until leave.

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
@@ -224,7 +225,7 @@ func (c *campaign) awaitEtcdCandidates(ctx context.Context, key *mvccpb.KeyValue
 // delete it. etcd's candidates would wait for it as long as its lease lives, and this candidate for them.
 func (c *campaign) sweepLeaderKeys(ctx context.Context) error {
 	h, prefix := c.holding, keys.Leader(c.path, "")
-	resp, err := h.read(ctx, clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(etcdPage)))
+	resp, err := h.read(ctx, clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(places.FirstEtcdPage)))
 	if err != nil {
 		return err
 	}

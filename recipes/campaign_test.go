@@ -114,7 +114,7 @@ func TestDefaultElectionWaitsForEtcdsLeader(t *testing.T) {
 			m.Fatalf("the places are %+v, %v, want one that waits", places, err)
 		}
 		places[0].State = Holding
-		token, _ := places[0].Token(m.mustHeader().ClusterId, m.session.epoch.number)
+		token, _ := places[0].Token(m.mustHeader().ClusterId, m.session.epoch.Number)
 		m.checkStanding(m.claimOf(token, m.name), Stale)
 
 		testenv.Must(m, theirs.Resign(ctx))
@@ -262,7 +262,7 @@ func TestTransferWithoutEtcdsCandidatesHasNoGap(t *testing.T) {
 		ctx, l := m.Context(), m.campaign(m.ours, "first")
 		waiting, giveUp := context.WithCancel(ctx)
 		defer giveUp()
-		s, err := BorrowSession(ctx, m.client, m.session.Lease(), m.session.epoch.number, &SessionOptions{Notify: func(Event) { giveUp() }})
+		s, err := BorrowSession(ctx, m.client, m.session.Lease(), m.session.epoch.Number, &SessionOptions{Notify: func(Event) { giveUp() }})
 		testenv.Must(m, err)
 		defer s.Close()
 		if _, err := NewElection(s, m.name, &ElectionOptions{Attempt: keys.NewAttempt()}).Campaign(waiting, "next"); !errors.Is(err, context.Canceled) {
@@ -370,7 +370,7 @@ func TestEndedLeadershipLeavesNoKey(t *testing.T) {
 	onEachMove(t, func(m *move) {
 		ctx := m.Context()
 		for _, end := range []func(*Leadership) error{
-			func(l *Leadership) error { return Break(ctx, m.client, l.Key(), l.Revision(), Holder{}) },
+			func(l *Leadership) error { return Tools.Break(ctx, m.client, l.Key(), l.Revision(), Holder{}) },
 			func(l *Leadership) error { return second(m.claimOf(l.Token(), m.name).Release(ctx)) },
 			func(l *Leadership) error { return m.ours.Resume(l.Key(), l.Revision()).Resign(ctx) },
 		} {
@@ -399,7 +399,7 @@ func TestCandidateSweepsTheKeyOfABrokenLeader(t *testing.T) {
 		places, err := m.ours.Places(ctx)
 		testenv.Must(m, err)
 		places[0].Holder.BothLayouts = false // as the last release reads it
-		testenv.Must(m, newThirdParty(m.client).evict(ctx, places[0]))
+		testenv.Must(m, evict(ctx, m.client, places[0]))
 
 		later := m.weWait(nil)
 		testenv.Must(m, <-elected)
@@ -413,7 +413,7 @@ func TestCandidateSweepsTheKeyOfABrokenLeader(t *testing.T) {
 
 func TestCandidateWithoutRightsBelowItsNameKeepsItsTurn(t *testing.T) {
 	onEachOwnStore(t, func(f *fixture) {
-		ctx, s := f.Context(), newShop(f, KeyPrefixes("shop/")...)
+		ctx, s := f.Context(), newShop(f, Tools.KeyPrefixes("shop/")...)
 		read := clientv3.PermissionType(clientv3.PermRead)
 		testenv.Must(f, second(s.root.RoleGrantPermission(ctx, "shop", "shop/readable/", "shop/readable0", read)))
 		f.client = s.root

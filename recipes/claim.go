@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/slotset"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
@@ -54,7 +55,7 @@ func NewClaim(client *clientv3.Client, token fence.Token, name string) (*Claim, 
 	if !ok || path != c.path || dir == keys.QueueDir {
 		return nil, fmt.Errorf("%w: key %s", ErrWrongToken, c.token.Key)
 	}
-	c.queue = string(Place{Key: c.key}.ownQueue())
+	c.queue = string(keys.LockQueueOf(c.key))
 	return c, nil
 }
 
@@ -71,27 +72,6 @@ func pathOfToken(t fence.Fields, name string) (path string, ok bool) {
 	return "", false
 }
 
-// Token returns the token of a place that holds a lock, a leadership or a semaphore, in a cluster and an epoch. For a
-// semaphore it is the token of the lowest slot. It returns false for places that hold nothing. Do not use it for a
-// queue's places: it leaves out the item, which their tokens have as the slot.
-func (p Place) Token(cluster, epoch uint64) (fence.Token, bool) {
-	path, dir, attempt, ok := keys.Split(p.Key)
-	if p.State != Holding || !ok {
-		return fence.Token{}, false
-	}
-	fields := fence.Fields{
-		Cluster: cluster, Epoch: epoch, Mode: fence.Exclusive, Resource: path, Revision: p.Revision, Key: dir[1:] + attempt,
-	}
-	if p.Shared {
-		fields.Mode = fence.Shared
-	}
-	if taken, err := slotset.Parse(p.Holder.Slots); err == nil {
-		fields.Slot = strconv.FormatInt(taken.Min(), 10)
-	}
-	token, err := fence.New(fields)
-	return token, err == nil
-}
-
 // Standing asks the store, linearizably, for the token's standing. If that is Current, lease is the holder's. A user who
 // may not read the keys in etcd's layout cannot tell a lock's holder from the first waiter behind such a key.
 func (c *Claim) Standing(ctx context.Context) (s Standing, lease clientv3.LeaseID, err error) {
@@ -104,7 +84,7 @@ func (c *Claim) Standing(ctx context.Context) (s Standing, lease clientv3.LeaseI
 
 // check returns the token's standing and, if that is Current, the holder's place. Its key may be older than the token:
 // after an upgrade and a downgrade, the holder has the key with which it first acquired the lock for reading.
-func (c *Claim) check(ctx context.Context) (s Standing, held Place, err error) {
+func (c *Claim) check(ctx context.Context) (s Standing, held places.Place, err error) {
 	ops := []clientv3.Op{clientv3.OpGet(c.key), clientv3.OpGet(EpochKey)}
 	if c.queue != "" {
 		ops = append(ops, clientv3.OpGet(c.queue, append(clientv3.WithFirstCreate(), clientv3.WithKeysOnly())...))
@@ -127,23 +107,23 @@ func (c *Claim) check(ctx context.Context) (s Standing, held Place, err error) {
 	case key.CreateRevision < txn.Key(resp, 1).GetModRevision(): // keys survive a restore, but were granted in the epoch before it
 		return Stale, held, nil
 	}
-	held = Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
+	held = places.Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
 	if c.isElection() {
 		about := txn.Key(resp, 2)
 		if keys.IsPending(about) {
-			return Stale, Place{}, nil
+			return Stale, places.Place{}, nil
 		}
-		held.readHolder(about.GetValue())
+		held.ReadHolder(about.GetValue())
 		return Current, held, nil
 	}
 
-	held.readHolder(key.Value)
-	switch held.State, err = stateInEtcdQueue(ctx, read, held, resp.Header.Revision); {
+	held.ReadHolder(key.Value)
+	switch held.State, err = places.StateInEtcdQueue(ctx, read, held, resp.Header.Revision); {
 	case err != nil:
-		return Stale, Place{}, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
-	case held.State == Waiting:
-		return Stale, Place{}, nil
-	case held.State == Delayed: // its key in etcd's layout is gone
+		return Stale, places.Place{}, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
+	case held.State == places.Waiting:
+		return Stale, places.Place{}, nil
+	case held.State == places.Delayed: // its key in etcd's layout is gone
 		return Stale, held, nil
 	}
 	return Current, held, nil
@@ -208,10 +188,10 @@ func (c *Claim) hasSlot(kv *mvccpb.KeyValue) bool {
 // cannot be acquired again, and its holder sees by Hold.GivenUp that the hold was released.
 func (c *Claim) Release(ctx context.Context) (held bool, err error) {
 	standing, place, err := c.check(ctx)
-	if err != nil || standing != Current && place.State != Delayed {
+	if err != nil || standing != Current && place.State != places.Delayed {
 		return false, err
 	}
-	held, err = newThirdParty(c.client).removePlace(ctx, place, "")
+	held, err = places.NewEditor(c.client).Remove(ctx, place, "")
 	if err != nil {
 		return false, fmt.Errorf("recipes: release by a token of %s: %w", c.path, err)
 	}
@@ -227,7 +207,7 @@ func (c *Claim) AskToRelease(ctx context.Context, by Holder) error {
 	}
 	err = ErrKeyDeleted
 	if standing == Current {
-		err = newThirdParty(c.client).askToRelease(ctx, place, by)
+		err = places.NewEditor(c.client).Ask(ctx, place, keys.Holder(by))
 	}
 	if err != nil {
 		return fmt.Errorf("recipes: ask %s to release: %w", c.key, err)
@@ -237,12 +217,12 @@ func (c *Claim) AskToRelease(ctx context.Context, by Holder) error {
 
 // Asker returns who last asked the token's holder to release, and why; nil if nobody has, or the hold has ended.
 func (c *Claim) Asker(ctx context.Context) (*Holder, error) {
-	resp, err := c.client.Txn(ctx).Then(append(readAsks(c.key), clientv3.OpGet(c.key, clientv3.WithKeysOnly()))...).Commit()
+	resp, err := c.client.Txn(ctx).Then(append(places.ReadAsks(c.key), clientv3.OpGet(c.key, clientv3.WithKeysOnly()))...).Commit()
 	if err != nil {
 		return nil, fmt.Errorf("recipes: who asks %s to release: %w", c.key, err)
 	}
 	holder := txn.Key(resp, 2)
-	request := lastAsk(resp, holder.GetCreateRevision())
+	request := places.LastAsk(resp, holder.GetCreateRevision())
 	if holder == nil || request == nil {
 		return nil, nil
 	}
@@ -290,7 +270,7 @@ func (c *Claim) leadership(ctx context.Context) (*Leadership, error) {
 	}
 	e := Election{contended: contended{object: object{session: AttachSession(ctx, c.client, held.Lease), what: electionKind, path: c.path}}}
 	l := e.Resume(c.key, c.token.Revision)
-	if held.outlivesMirror {
+	if held.OutlivesMirror {
 		l.entry.ownLeaderKey()
 	}
 	return l, nil

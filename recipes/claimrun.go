@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/jobrecord"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // BeginRun is the part of Hold.RunOnce before the job, for the token's holder. It reports whether the job is due. The
@@ -15,7 +17,7 @@ func (c *Claim) BeginRun(ctx context.Context, scheduled time.Time) (due bool, er
 	if err != nil {
 		return false, err
 	}
-	begun, err := e.beginIfDue(ctx, &runRequest{due: scheduled, host: holder.Host})
+	begun, err := e.beginIfDue(ctx, &runRequest{Request: jobrecord.Request{Due: scheduled, Host: holder.Host}})
 	return begun != nil, err
 }
 
@@ -23,41 +25,41 @@ func (c *Claim) BeginRun(ctx context.Context, scheduled time.Time) (due bool, er
 // RunSucceeded, RunFailed or RunFinished. The error is a *LostError if the hold has ended, and ErrWrongToken if no run has
 // begun for that time.
 func (c *Claim) FinishRunAs(ctx context.Context, scheduled time.Time, result RunResult) error {
-	if !result.counts() {
+	if !jobrecord.Counts(string(result)) {
 		return fmt.Errorf("recipes: %.20q is not the result of a finished run", result)
 	}
 	e, _, err := c.lockEntry(ctx)
 	if err != nil {
 		return err
 	}
-	record, err := e.readJobRecord(ctx, e.read)
+	record, err := jobrecord.ReadRecord(ctx, e.read, e.path)
 	if err != nil {
 		return err
 	}
-	history := record.settledHistory(func(attempt string) bool { return attempt == e.attempt() })
+	history := record.SettledHistory(func(attempt string) bool { return attempt == e.attempt() })
 	switch {
-	case history.isRunning() && history.newest().Due.Equal(scheduled) && !record.last.After(scheduled): // also after CancelJob
-		return e.finishRun(ctx, scheduled, e.putHistory(history.ended(result, nil)))
-	case !scheduled.After(record.last):
+	case history.IsRunning() && history.Newest().Due.Equal(scheduled) && !record.Last.After(scheduled): // also after a cancellation
+		return e.finishRun(ctx, scheduled, jobrecord.PutHistory(e.path, history.Ended(string(result), nil)))
+	case !scheduled.After(record.Last):
 		return nil
-	case string(record.begun.GetValue()) != timeText(scheduled):
-		return fmt.Errorf("%w: no run of %s has begun for %s", ErrWrongToken, e.path, timeText(scheduled))
+	case string(record.Begun.GetValue()) != jobrecord.TimeText(scheduled):
+		return fmt.Errorf("%w: no run of %s has begun for %s", ErrWrongToken, e.path, jobrecord.TimeText(scheduled))
 	}
 	return e.finishRun(ctx, scheduled) // a member of an earlier release has begun the run
 }
 
 // lockEntry returns the entry of the exclusive lock that the token holds, and its holder.
-func (c *Claim) lockEntry(ctx context.Context) (*entry, Holder, error) {
+func (c *Claim) lockEntry(ctx context.Context) (*entry, keys.Holder, error) {
 	if c.queue == "" || c.token.Mode != fence.Exclusive {
-		return nil, Holder{}, fmt.Errorf("%w: a run needs an exclusive lock", ErrWrongToken)
+		return nil, keys.Holder{}, fmt.Errorf("%w: a run needs an exclusive lock", ErrWrongToken)
 	}
 	standing, held, err := c.check(ctx)
 	if err != nil {
-		return nil, Holder{}, err
+		return nil, keys.Holder{}, err
 	}
 	l := &object{session: AttachSession(ctx, c.client, held.Lease), what: lockKind, path: c.path}
 	if standing != Current {
-		return nil, Holder{}, l.keyDeleted()
+		return nil, keys.Holder{}, l.keyDeleted()
 	}
 	e := l.newEntry(c.key, "")
 	e.revision = held.Revision

@@ -110,7 +110,7 @@ func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
 	for _, kv := range resp.Responses[1].GetResponseRange().Kvs {
 		round, attempt, isMember := strings.Cut(string(kv.Key[len(b.rounds()):]), "/"+keys.PartiesDir)
 		generation, err := strconv.ParseInt(round, 16, 64)
-		if err != nil || !isMember || kv.Lease != int64(b.session.lease) || kv.CreateRevision > b.session.epoch.seen {
+		if err != nil || !isMember || kv.Lease != int64(b.session.lease) || kv.CreateRevision > b.session.epoch.ReadAt {
 			continue
 		}
 		if _, taken := b.session.parties.LoadOrStore(string(kv.Key), true); taken {

@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"slices"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -36,36 +35,6 @@ func (e *Election) campaignInBothLayouts(ctx context.Context, value string) (*Le
 		return nil, err
 	}
 	return own, nil
-}
-
-// addCandidates adds a listing in etcd's layout to the elections. A candidate that has a key in both layouts makes them one election,
-// and stays one place. It waits for as long as its key in etcd's layout does. Without such a candidate, the two do not exclude each other.
-func addCandidates(elections []Listing, inEtcd Listing) []Listing {
-	i := slices.IndexFunc(elections, func(l Listing) bool { return l.Name == inEtcd.Name })
-	if i < 0 {
-		return append(elections, inEtcd)
-	}
-	places := elections[i].Places
-	var others []Place
-	for _, candidate := range inEtcd.Places {
-		_, _, attempt, _ := keys.SplitEtcd(candidate.Key)
-		j := slices.IndexFunc(places, func(p Place) bool { return p.Key == elections[i].Path+keys.HoldersDir+attempt })
-		if keys.IsLeader(inEtcd.Name, candidate.BlockedBy) { // that key belongs to one of the places
-			candidate.BlockedBy = ""
-		}
-		if j < 0 {
-			others = append(others, candidate)
-			continue
-		}
-		places[j].State, places[j].BlockedBy = candidate.State, candidate.BlockedBy
-	}
-	hasLeaderKey := slices.ContainsFunc(places, func(p Place) bool { return p.outlivesMirror })
-	if len(others) == len(inEtcd.Places) && !hasLeaderKey {
-		return append(elections, inEtcd)
-	}
-	elections[i].Places = append(places, others...)
-	sortPlaces(elections[i].Places)
-	return elections
 }
 
 // checkPermission fails unless the user may read and write the candidates' keys. The store checks the permissions for

@@ -201,7 +201,7 @@ func (e *entry) onlyIfNew(t txn.Txn) txn.Txn {
 		t.If, t.Else = append(t.If, txn.Absent(other)), append(t.Else, clientv3.OpGet(other, clientv3.WithKeysOnly()))
 	}
 	if !e.inEtcdLayout() {
-		t.If, t.Else = append(t.If, e.session.epoch.unchanged()), append(t.Else, clientv3.OpGet(EpochKey))
+		t.If, t.Else = append(t.If, e.session.epoch.Unchanged()), append(t.Else, clientv3.OpGet(EpochKey))
 	}
 	if e.named { // the attempt may already have another key, as a reader instead of a writer
 		for _, key := range e.relatedKeys {

@@ -27,15 +27,15 @@ func putEpoch(t *testing.T, kv clientv3.KV, value string) {
 func TestEpochIsZeroUntilBumped(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		kv, t := ownEpoch(f), f.T
-		if epoch, rev, err := ReadEpoch(t.Context(), kv); epoch != 0 || rev != 0 || err != nil {
+		if epoch, rev, err := Tools.ReadEpoch(t.Context(), kv); epoch != 0 || rev != 0 || err != nil {
 			t.Fatalf("ReadEpoch of an empty store = %d, %d, %v", epoch, rev, err)
 		}
 		before := uint64(time.Now().UnixMicro())
-		bumped, err := BumpEpoch(t.Context(), kv)
+		bumped, err := Tools.BumpEpoch(t.Context(), kv)
 		if err != nil || bumped < before {
 			t.Fatalf("BumpEpoch = %d, want at least %d: %v", bumped, before, err)
 		}
-		epoch, rev, err := ReadEpoch(t.Context(), kv)
+		epoch, rev, err := Tools.ReadEpoch(t.Context(), kv)
 		if err != nil || epoch != bumped || rev == 0 {
 			t.Fatalf("ReadEpoch = %d, %d, %v; want epoch %d", epoch, rev, err, bumped)
 		}
@@ -47,7 +47,7 @@ func TestEpochNeverGoesBack(t *testing.T) {
 	kv := ownEpoch(f)
 	putEpoch(t, kv, "9999999999999999") // written by a clock that was ahead
 	for want := uint64(10000000000000000); want < 10000000000000003; want++ {
-		if got, err := BumpEpoch(t.Context(), kv); got != want || err != nil {
+		if got, err := Tools.BumpEpoch(t.Context(), kv); got != want || err != nil {
 			t.Errorf("BumpEpoch = %d, %v; want %d", got, err, want)
 		}
 	}
@@ -60,7 +60,7 @@ func TestEachBumpRaises(t *testing.T) {
 	var running sync.WaitGroup
 	for range 8 {
 		running.Go(func() {
-			epoch, err := BumpEpoch(t.Context(), kv)
+			epoch, err := Tools.BumpEpoch(t.Context(), kv)
 			if _, twice := epochs.LoadOrStore(epoch, true); twice || err != nil {
 				t.Errorf("BumpEpoch = %d, returned twice: %t, %v", epoch, twice, err)
 			}
@@ -74,15 +74,15 @@ func TestGarbageIsNoEpoch(t *testing.T) {
 	kv := ownEpoch(f)
 	for _, value := range []string{"", "-1", "1.5", "0x10", " 7", "18446744073709551616"} {
 		putEpoch(t, kv, value)
-		if epoch, _, err := ReadEpoch(t.Context(), kv); err == nil || !strings.Contains(err.Error(), EpochKey) {
+		if epoch, _, err := Tools.ReadEpoch(t.Context(), kv); err == nil || !strings.Contains(err.Error(), EpochKey) {
 			t.Errorf("ReadEpoch of %.20q = %d, %v, want an error with the key", value, epoch, err)
 		}
-		if epoch, err := BumpEpoch(t.Context(), kv); err == nil {
+		if epoch, err := Tools.BumpEpoch(t.Context(), kv); err == nil {
 			t.Errorf("BumpEpoch of %.20q = %d, want an error", value, epoch)
 		}
 	}
 	putEpoch(t, kv, "18446744073709551615")
-	if epoch, err := BumpEpoch(t.Context(), kv); err == nil {
+	if epoch, err := Tools.BumpEpoch(t.Context(), kv); err == nil {
 		t.Errorf("BumpEpoch of the largest epoch = %d, want an error", epoch)
 	}
 }
@@ -91,7 +91,7 @@ func TestReadEpochEndsWithItsContext(t *testing.T) {
 	f := newFixture(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, _, err := ReadEpoch(ctx, f.client); !errors.Is(err, context.Canceled) {
+	if _, _, err := Tools.ReadEpoch(ctx, f.client); !errors.Is(err, context.Canceled) {
 		t.Errorf("ReadEpoch = %v, want %v", err, context.Canceled)
 	}
 }
@@ -110,11 +110,11 @@ func TestSessionBeginsTheEpochOfItsNamespace(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		ctx, before := f.Context(), uint64(time.Now().UnixMicro())
 		s := openSession(f.T, f.inNamespace(), 60)
-		if epoch, _, err := ReadEpoch(ctx, s.client); epoch < before || epoch != s.epoch.number || err != nil {
-			f.Errorf("the epoch is %d, the session's %d, want both at least %d: %v", epoch, s.epoch.number, before, err)
+		if epoch, _, err := Tools.ReadEpoch(ctx, s.client); epoch < before || epoch != s.epoch.Number || err != nil {
+			f.Errorf("the epoch is %d, the session's %d, want both at least %d: %v", epoch, s.epoch.Number, before, err)
 		}
-		if epoch := f.lock(f.mutex(openSession(f.T, s.client, 60), "one")).Token().Fields().Epoch; epoch != s.epoch.number {
-			f.Errorf("the next session has epoch %d, want %d", epoch, s.epoch.number)
+		if epoch := f.lock(f.mutex(openSession(f.T, s.client, 60), "one")).Token().Fields().Epoch; epoch != s.epoch.Number {
+			f.Errorf("the next session has epoch %d, want %d", epoch, s.epoch.Number)
 		}
 
 		c := f.inNamespace() // used by programs that create no epoch
@@ -126,7 +126,7 @@ func TestSessionBeginsTheEpochOfItsNamespace(t *testing.T) {
 			f.Fatal(err)
 		}
 		openSession(f.T, c, 60)
-		if _, revision, err := ReadEpoch(ctx, c); revision != 0 || err != nil {
+		if _, revision, err := Tools.ReadEpoch(ctx, c); revision != 0 || err != nil {
 			f.Errorf("a session created an epoch at revision %d despite a holder: %v", revision, err)
 		}
 	})
@@ -140,7 +140,7 @@ func TestBumpRaisesTheEpochsOfNamespaces(t *testing.T) {
 		if _, err := f.client.Put(ctx, note, "of somebody else"); err != nil {
 			f.Fatal(err)
 		}
-		if _, err := BumpEpoch(ctx, f.client); err != nil {
+		if _, err := Tools.BumpEpoch(ctx, f.client); err != nil {
 			f.Fatal(err)
 		}
 		<-s.Context().Done()

@@ -22,7 +22,7 @@ func (s *Session) listen() {
 	if s.epoch.denied != nil {
 		return // the session has no key that it surely may watch
 	}
-	end := s.watchEpoch(s.epoch.seen)
+	end := s.watchEpoch(s.epoch.ReadAt)
 	if s.client.ActiveConnection() == nil {
 		return // coordd's own client has no stream to lose
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 )
 
 // Errors to test for with errors.Is.
@@ -28,7 +29,7 @@ var (
 	ErrLeaseGone = errors.New("recipes: session lease is gone")
 	// ErrKeyDeleted is the reason if the key in the store is gone although the session lives. It is also the error of
 	// continuing an attempt that was given up, and of Session.AskToRelease and Break if the place is gone.
-	ErrKeyDeleted = errors.New("recipes: queue entry deleted")
+	ErrKeyDeleted = places.ErrGone
 	// ErrEpochChanged is the reason if the store's epoch has changed, as after a restore from a backup.
 	ErrEpochChanged = errors.New("recipes: the cluster's epoch has changed")
 	// ErrAttemptTaken is the error of an acquisition if another session has the attempt in MutexOptions.Attempt.

@@ -1,9 +1,7 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
-	"net/url"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
@@ -56,13 +55,9 @@ type etcdQueue struct {
 
 func (l etcdQueue) ownPrefix() string { return string(l.Own) }
 
-// etcdPage is how many keys of etcd's queue are read first. The same range also has the keys of locks with longer
-// names.
-const etcdPage = 16
-
 func (l etcdQueue) reads(e *entry) []clientv3.Op {
 	older := max(e.revision-1, 0)
-	return l.page(e, older, older, etcdPage)
+	return l.page(e, older, older, places.FirstEtcdPage)
 }
 
 // page reads the newest keys of etcd's queue up to the create revision from, and the newest key of recipes' queue up to
@@ -83,7 +78,7 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 	if e.revision == 0 {
 		read, older = e.session.read, resp.Header.Revision
 	}
-	for from, limit := older, int64(2*etcdPage); ; limit *= 2 {
+	for from, limit := older, int64(2*places.FirstEtcdPage); ; limit *= 2 {
 		newest := txn.Key(resp, 1)
 		if newest != nil && !e.isOwn(newest) && !endsWithEtcdKey(newest) {
 			return predecessorOf(newest, resp), nil // not its mirror, which can go earlier or stay longer
@@ -127,7 +122,7 @@ func (l etcdQueue) newestInPage(ctx context.Context, read txn.Reader, e *entry, 
 	if !l.SkipsData || isMirror {
 		return keys[0], nil
 	}
-	contenders, err := readContenders(ctx, read, l.Path, keys, 0)
+	contenders, err := places.ReadContenders(ctx, read, l.Path, keys, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -161,38 +156,4 @@ func (l etcdQueue) free(ctx context.Context, e *entry) ([]clientv3.Cmp, error) {
 		return nil, nil
 	}
 	return []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(string(l.Own)).WithPrefix(), "<", resp.Header.Revision+1)}, nil
-}
-
-// EtcdLockKeys returns the keys to delete to release the holder of a key in etcd's layout: key itself and, if its name
-// has the form <name>/<lease> or <name>/<lease>-<attempt>, the key that MutexOptions.BothLayouts puts with it.
-func EtcdLockKeys(key string) []string {
-	name, lease, attempt, ok := keys.SplitEtcd(key)
-	attempt = cmp.Or(attempt, keys.LeaseAttempt(lease))
-	path, err := keys.Path(DefaultLockPrefix, name)
-	if !ok || err != nil || !keys.IsAttempt(attempt) {
-		return []string{key}
-	}
-	return []string{key, path + keys.WritersDir + attempt}
-}
-
-// deleteMirror returns the deletion of the key in etcd's layout that belongs to an entry of recipes' queue, or nothing if
-// there is no such key. The holder's value says only whether it exists; its name follows from the entry's key.
-func deleteMirror(key string, lease clientv3.LeaseID, h Holder) []clientv3.Op {
-	path, dir, attempt, ok := keys.Split(key)
-	escaped, hasMirrors := strings.CutPrefix(path, DefaultLockPrefix+"/")
-	if dir == keys.HoldersDir { // a queued candidate has no key in etcd's layout yet
-		escaped, hasMirrors = strings.CutPrefix(path, DefaultElectionPrefix+"/")
-	}
-	name, err := url.PathUnescape(escaped)
-	if !ok || !hasMirrors || err != nil || !h.BothLayouts || lease == clientv3.NoLease {
-		return nil
-	}
-	mirror := keys.EtcdKey(keys.EtcdPath(name), lease, attempt, fence.Exclusive)
-	if dir == keys.HoldersDir {
-		return []clientv3.Op{clientv3.OpDelete(mirror), clientv3.OpDelete(keys.Leader(path, attempt))}
-	}
-	if attempt == keys.LeaseAttempt(lease) {
-		return []clientv3.Op{clientv3.OpDelete(mirror)}
-	}
-	return txn.DeletePrefixes(mirror) // a reader's key has a suffix
 }

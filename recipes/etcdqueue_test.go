@@ -16,6 +16,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 )
 
 // inBoth returns a lock in both layouts that no other test uses.
@@ -150,7 +151,7 @@ func TestBothLayoutsAreFirstComeFirstServed(t *testing.T) {
 func TestLockBelowAnotherName(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		name := f.ownName()
-		for n := range 3 * etcdPage {
+		for n := range 3 * places.FirstEtcdPage {
 			f.lock(f.inBoth(f.session, fmt.Sprintf("%s/leaf%d", name, n), n%2 == 0))
 		}
 		for _, o := range []MutexOptions{{BothLayouts: true}, {BothLayouts: true, EtcdLayout: true}, {EtcdLayout: true}} {
@@ -174,7 +175,7 @@ func TestLockBelowAnotherName(t *testing.T) {
 func TestTryLockBetweenPagesLeavesTheHolderAlone(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		name := f.ownName()
-		for n := range etcdPage + 1 {
+		for n := range places.FirstEtcdPage + 1 {
 			f.lock(f.inBoth(f.session, fmt.Sprintf("%s/leaf%d", name, n), false))
 		}
 		var faults faults
@@ -233,7 +234,7 @@ func TestAttachedSessionInBothLayouts(t *testing.T) {
 		}
 		waiting := f.lockLater(ctx, NewMutex(f.session, name, &MutexOptions{NoEtcdKey: true}))
 		f.awaitKeys(DefaultLockPrefix+"/"+keys.Escape(name)+keys.QueueDir, 2)
-		for _, key := range EtcdLockKeys(held.Key()) {
+		for _, key := range Tools.EtcdLockKeys(held.Key()) {
 			if _, err := f.client.Delete(ctx, key); err != nil {
 				f.Fatal(err)
 			}
@@ -272,7 +273,7 @@ func TestListLocks(t *testing.T) {
 			f.Fatal(err)
 		}
 		var got []string
-		all, err := ListLocks(ctx, f.client)
+		all, err := listKind(ctx, f.client, lockKind, DefaultLockPrefix)
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -453,7 +454,7 @@ func (f *fixture) breakHeld(m *Mutex) error {
 		return err
 	}
 	own := h.Key()
-	if keys := EtcdLockKeys(own); len(keys) > 1 {
+	if keys := Tools.EtcdLockKeys(own); len(keys) > 1 {
 		own = keys[1]
 	}
 	p := Place{Key: own, Revision: h.Token().Revision(), Lease: m.session.Lease(), State: Holding, Holder: Holder{BothLayouts: true}}

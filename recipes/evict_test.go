@@ -11,11 +11,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 )
 
 // evict removes a place as it was listed. Unlike Break, it does not read it again.
 func evict(ctx context.Context, kv clientv3.KV, p Place) error {
-	return newThirdParty(kv).evict(ctx, p)
+	return places.NewEditor(kv).Evict(ctx, places.Place{Key: p.Key, Revision: p.Revision, Lease: p.Lease, Holder: keys.Holder(p.Holder)})
 }
 
 // TestEvict checks that an evicted holder learns of it and that the next waiter gets its turn.
@@ -135,21 +136,21 @@ func TestBreak(t *testing.T) {
 		hold := f.lock(f.mutex(f.session, "one"))
 		by := Holder{Host: "h", Identity: "i", Reason: "web1 burnt down"}
 		place := Place{Key: hold.Key(), Revision: hold.entry.revision, Lease: f.session.Lease()}
-		if err := newThirdParty(f.client).askToRelease(ctx, place, Holder{Reason: "upgrade"}); err != nil {
+		if err := places.NewEditor(f.client).Ask(ctx, places.Place{Key: place.Key, Revision: place.Revision, Lease: place.Lease}, keys.Holder{Reason: "upgrade"}); err != nil {
 			f.Fatal(err)
 		}
 		<-hold.ReleaseAsked() // the holder watches its key
-		if err := Break(ctx, f.client, hold.Key(), hold.entry.revision+1, by); !errors.Is(err, ErrKeyDeleted) {
+		if err := Tools.Break(ctx, f.client, hold.Key(), hold.entry.revision+1, by); !errors.Is(err, ErrKeyDeleted) {
 			f.Errorf("Break with another revision: %v, want ErrKeyDeleted", err)
 		}
-		if err := Break(ctx, f.client, hold.Key(), hold.entry.revision, by); err != nil {
+		if err := Tools.Break(ctx, f.client, hold.Key(), hold.entry.revision, by); err != nil {
 			f.Fatal(err)
 		}
 		<-hold.Context().Done()
 		if got := hold.Asker(); got.Reason != by.Reason || got.Identity != by.Identity {
 			f.Errorf("the holder got %+v as the asker", got)
 		}
-		if err := Break(ctx, f.client, hold.Key(), hold.entry.revision, by); !errors.Is(err, ErrKeyDeleted) {
+		if err := Tools.Break(ctx, f.client, hold.Key(), hold.entry.revision, by); !errors.Is(err, ErrKeyDeleted) {
 			f.Errorf("second Break: %v, want ErrKeyDeleted", err)
 		}
 	})
@@ -191,7 +192,7 @@ func TestBreakBarrier(t *testing.T) {
 		if err := b.Hold(ctx); err != nil {
 			f.Fatal(err)
 		}
-		closed, err := ListBarriers(ctx, f.client, prefix)
+		closed, err := listKind(ctx, f.client, "barrier", prefix)
 		if err != nil || len(closed) != 1 || closed[0].Name != "a/b" || closed[0].Places[0].Holder.Reason != "migration" {
 			f.Fatalf("ListBarriers = %+v, %v", closed, err)
 		}
@@ -201,7 +202,7 @@ func TestBreakBarrier(t *testing.T) {
 		if err := b.Wait(ctx); err != nil {
 			f.Error(err)
 		}
-		if closed, err := ListBarriers(ctx, f.client, prefix); err != nil || len(closed) != 0 {
+		if closed, err := listKind(ctx, f.client, "barrier", prefix); err != nil || len(closed) != 0 {
 			f.Errorf("ListBarriers after Break = %+v, %v, want none", closed, err)
 		}
 	})
@@ -215,7 +216,7 @@ func TestBreakLeavesOtherKeysAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := Break(t.Context(), f.client, key, put.Header.Revision, Holder{}); !errors.Is(err, ErrKeyDeleted) {
+		if err := Tools.Break(t.Context(), f.client, key, put.Header.Revision, Holder{}); !errors.Is(err, ErrKeyDeleted) {
 			t.Errorf("Break of %s: %v, want ErrKeyDeleted", key, err)
 		}
 		if got, err := f.client.Get(t.Context(), key); err != nil || len(got.Kvs) != 1 {

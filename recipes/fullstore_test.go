@@ -111,7 +111,7 @@ func TestHoldsEndInAFullStore(t *testing.T) {
 		}
 		for what, err := range map[string]error{
 			"Unlock of a named attempt": named.Unlock(ctx),
-			"Break":                     Break(ctx, f.client, broken.Key(), broken.entry.revision, Holder{}),
+			"Break":                     Tools.Break(ctx, f.client, broken.Key(), broken.entry.revision, Holder{}),
 			"Ack":                       done.Ack(ctx),
 			"Unlock of an item":         givenBack.Unlock(ctx),
 		} {
@@ -152,7 +152,7 @@ func TestTombstonesAreNotListed(t *testing.T) {
 	f.unlock(f.lock(m))
 	prefix := m.path[:strings.LastIndex(m.path, "/")]
 	f.awaitKeys(prefix+"/", 1)
-	if all, err := ListKinds(t.Context(), f.client, []Kind{{"lock", prefix}}); err != nil || len(all[0].Listings) > 0 {
+	if all, err := Tools.ListNames(t.Context(), f.client, []Kind{{"lock", prefix}}, nil); err != nil || len(all[0].Listings) > 0 {
 		t.Errorf("a free lock is listed as %v: %v", all, err)
 	}
 }

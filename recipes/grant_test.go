@@ -41,7 +41,7 @@ func TestTryAcquireDoesNotOvertakeAWaiter(t *testing.T) {
 // enqueueIdle puts waiters into the queue of a semaphore that do not take their turn, like ones that are slow.
 func (f *fixture) enqueueIdle(s *Semaphore, weights ...int64) {
 	f.Helper()
-	for some := range slices.Chunk(weights, txn.MaxReads) {
+	for some := range slices.Chunk(weights, txn.MaxOps) {
 		var puts []clientv3.Op
 		for _, weight := range some {
 			puts = append(puts, f.session.put(s.path+keys.QueueDir+keys.NewAttempt(), Holder{Weight: weight}.String()))

@@ -114,7 +114,7 @@ func TestCostsOfWithLock(t *testing.T) {
 	t.Parallel()
 	t.Run("both layouts", func(t *testing.T) {
 		onEachOwnStore(t, func(f *fixture) {
-			s := newShop(f, append(KeyPrefixes("shop/"), "shop/")...)
+			s := newShop(f, append(Tools.KeyPrefixes("shop/"), "shop/")...)
 			s.chargeLock("`WithLock`, free, opening a session", 3, 2)
 			s.chargeLock("`WithLock`, free", 2, 0)
 			if !s.excludesEtcd() {
@@ -125,7 +125,7 @@ func TestCostsOfWithLock(t *testing.T) {
 
 	t.Run("own layout", func(t *testing.T) {
 		onEachOwnStore(t, func(f *fixture) {
-			s := newShop(f, KeyPrefixes("shop/")...)
+			s := newShop(f, Tools.KeyPrefixes("shop/")...)
 			session := s.chargeLock("`WithLock`, free, opening a session, with `--lock-prefix`", 4, 2)
 			for !session.storeKnown.Load() {
 				testenv.Must(f, session.Valid())
@@ -163,7 +163,7 @@ func TestGuessFollowsANewPermission(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newShop(realCoordd.ownFixture(t), KeyPrefixes("shop/")...)
+			s := newShop(realCoordd.ownFixture(t), Tools.KeyPrefixes("shop/")...)
 			if s.excludesEtcd() {
 				t.Fatal("the lock has a key that its user may not write")
 			}
@@ -179,7 +179,7 @@ func TestGuessFollowsANewPermission(t *testing.T) {
 func TestGuessFollowsARevokedPermission(t *testing.T) {
 	t.Parallel()
 	onEachOwnStore(t, func(f *fixture) {
-		s := newShop(f, append(KeyPrefixes("shop/"), "shop/")...)
+		s := newShop(f, append(Tools.KeyPrefixes("shop/"), "shop/")...)
 		s.excludesEtcd()
 		testenv.Must(f, second(s.root.RoleRevokePermission(f.Context(), "shop", "shop/", clientv3.GetPrefixRangeEnd("shop/"))))
 		if s.excludesEtcd() {
@@ -205,7 +205,7 @@ func TestDeniedWarningKeepsBothLayouts(t *testing.T) {
 
 func TestGuessedLockWarnsOfAnotherKind(t *testing.T) {
 	t.Parallel()
-	s := newShop(realCoordd.ownFixture(t), KeyPrefixes("shop/")...)
+	s := newShop(realCoordd.ownFixture(t), Tools.KeyPrefixes("shop/")...)
 	s.excludesEtcd()
 	testenv.Must(t, second(NewElection(openSession(t, s.root, 60), shopLock, nil).Campaign(t.Context(), "v")))
 
@@ -221,7 +221,7 @@ func TestGuessedLockWarnsOfAnotherKind(t *testing.T) {
 // The request with the guess does not wait for its timeout at a silent member.
 func TestGuessLeavesASilentMember(t *testing.T) {
 	t.Parallel()
-	s := newShop(realCoordd.ownFixture(t), KeyPrefixes("shop/")...)
+	s := newShop(realCoordd.ownFixture(t), Tools.KeyPrefixes("shop/")...)
 	s.excludesEtcd()
 
 	endpoint := s.user.Endpoints()[0]
@@ -240,7 +240,7 @@ func TestGuessLeavesASilentMember(t *testing.T) {
 // A guess is delayed in the network, and its retry is refused. It arrives when the permissions would let it pass again.
 func TestLateGuessLeavesNoKey(t *testing.T) {
 	t.Parallel()
-	s := newShop(realCoordd.ownFixture(t), KeyPrefixes("shop/")...)
+	s := newShop(realCoordd.ownFixture(t), Tools.KeyPrefixes("shop/")...)
 	s.excludesEtcd()
 
 	delayed := make(chan func(context.Context) error, 1)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/recipes/internal/hedging"
 	"github.com/coordd/coordd/recipes/internal/txn"
@@ -20,11 +19,6 @@ import (
 func Hedge[T any](ctx context.Context, client *clientv3.Client, send func(context.Context) (T, error)) (T, error) {
 	return txn.Hedge(ctx, client, send)
 }
-
-// HedgeLogins returns a dial option for a client with a password and these endpoints. Such a client logs in when it is
-// created and before each stream. With the option, no degraded member stops that. Clients of [Connect] and of package
-// connection have it already.
-func HedgeLogins(endpoints []string) grpc.DialOption { return hedging.Logins(len(endpoints)) }
 
 // hasSeveralEndpoints reports whether a request that is sent again can reach another member.
 func (s *Session) hasSeveralEndpoints() bool { return !s.attached && txn.Endpoints(s.client) > 1 }

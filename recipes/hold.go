@@ -136,7 +136,7 @@ func (h *Hold) Tokens() iter.Seq[fence.Token] {
 func (h *Hold) slotToken(slot string) fence.Token {
 	e := h.entry
 	token, err := fence.New(fence.Fields{
-		Cluster: h.header.GetClusterId(), Epoch: e.session.epoch.number, Mode: h.mode, Resource: e.path,
+		Cluster: h.header.GetClusterId(), Epoch: e.session.epoch.Number, Mode: h.mode, Resource: e.path,
 		Revision: h.granted, Slot: slot, Key: strings.TrimPrefix(e.key[len(e.path):], "/"),
 	})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/internal/jobrecord"
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
@@ -26,7 +27,7 @@ func (j nightly) read() Job { return must.Get(ReadJob(j.Context(), j.client, j.n
 
 // cancelAndWait is the function of a run that somebody cancels.
 func (j nightly) cancelAndWait(ctx context.Context) error {
-	must.Get(CancelJob(j.Context(), j.session, j.name))
+	must.Get(Tools.CancelJob(j.Context(), j.session, j.name))
 	<-ctx.Done()
 	return nil
 }
@@ -36,14 +37,14 @@ func TestRetryOpensOneDueTimeOnce(t *testing.T) {
 		j := newNightly(f)
 		j.fail(3)
 		for range 2 {
-			must.Get(RetryJob(f.Context(), f.client, j.name))
+			must.Get(Tools.RetryJob(f.Context(), f.client, j.name))
 		}
 		j.succeed(2)
 		if !j.shows("3 failed; next 3").Failed() {
 			f.Error("the retry alone has ended the failure")
 		}
 		j.succeed(3)
-		if _, err := RetryJob(f.Context(), f.client, j.name); !errors.Is(err, ErrNoRun) {
+		if _, err := Tools.RetryJob(f.Context(), f.client, j.name); !errors.Is(err, Tools.ErrNoRun) {
 			f.Errorf("the retry of a success returns %v", err)
 		}
 		j.succeed(3)
@@ -59,7 +60,7 @@ func TestCancelledRunIsRepeatedOnlyOnRequest(t *testing.T) {
 		}
 		j.succeed(1)
 		j.shows("1 cancelled; next 2")
-		must.Get(RetryJob(f.Context(), f.client, j.name))
+		must.Get(Tools.RetryJob(f.Context(), f.client, j.name))
 		hold := j.lock(NewMutex(j.session, j.name, nil))
 		must.Get(j.claimOf(hold.Token(), j.name).BeginRun(f.Context(), night(1)))
 		must.Succeed(hold.Unlock(f.Context()))
@@ -73,8 +74,8 @@ func TestCancelledClaimKeepsItsResult(t *testing.T) {
 	j.succeed(1)
 	claim := j.claimOf(j.lock(NewMutex(j.session, j.name, nil)).Token(), j.name)
 	must.Get(claim.BeginRun(t.Context(), night(2)))
-	must.Get(CancelJob(t.Context(), j.session, j.name))
-	if _, err := RetryJob(t.Context(), j.client, j.name); !errors.Is(err, ErrLocked) {
+	must.Get(Tools.CancelJob(t.Context(), j.session, j.name))
+	if _, err := Tools.RetryJob(t.Context(), j.client, j.name); !errors.Is(err, ErrLocked) {
 		t.Errorf("the retry of a running job returns %v", err)
 	}
 	must.Succeed(claim.FinishRunAs(t.Context(), night(2), RunSucceeded))
@@ -89,7 +90,7 @@ func TestRunsByHandSettleNothing(t *testing.T) {
 		t.Fatalf("a plain lock has become a job: %v", err)
 	}
 	j.fail(1)
-	for range maxRuns {
+	for range jobrecord.MaxRuns {
 		if err := j.runManually(j.cancelAndWait); !errors.Is(err, ErrCancelled) {
 			t.Fatalf("the run ends with %v", err)
 		}
@@ -122,9 +123,9 @@ func TestRefusalOutlastsTheRunsOfOtherHosts(t *testing.T) {
 	j := newNightly(newFixture(t))
 	unfit := openSession(t, j.client, 60)
 	unfit.host = "unfit"
-	must.Succeed(RefuseJob(t.Context(), unfit, j.name))
+	must.Succeed(Tools.RefuseJob(t.Context(), unfit, j.name))
 	start := JobStart{Schedule: must.Get(schedule.Parse("daily", time.UTC)), Time: night(1)}
-	for day := range maxRuns + 1 {
+	for day := range jobrecord.MaxRuns + 1 {
 		j.succeed(day + 1)
 		must.Succeed(j.runManually(func(context.Context) error { return nil }))
 	}
@@ -133,7 +134,7 @@ func TestRefusalOutlastsTheRunsOfOtherHosts(t *testing.T) {
 		t.Errorf("the failure is %+v, want the refusal", run)
 	}
 	must.Succeed(start.Announce(t.Context(), unfit, j.name))
-	if job := j.read(); job.Failed() || len(job.Runs) != maxRuns {
+	if job := j.read(); job.Failed() || len(job.Runs) != jobrecord.MaxRuns {
 		t.Errorf("after the repair, the job is %+v", job)
 	}
 }

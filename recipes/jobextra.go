@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,91 +9,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/jobrecord"
 	"github.com/coordd/coordd/recipes/internal/keys"
 )
-
-// extraRun is a run by hand or a refusal. Neither belongs to a due time. They have their own key, because earlier releases would
-// take them for scheduled runs, and because they must not displace those from the history.
-type extraRun struct {
-	JobRun
-	Attempt string    `json:"attempt,omitempty"` // that held the lock for a run by hand
-	After   time.Time `json:"after,omitzero"`    // the stamp of the scheduled run before it; the hosts' clocks give no order
-}
-
-// extraRuns is the value of keys.Extra, the newest first.
-type extraRuns []extraRun
-
-const maxExtraRuns = maxRuns / 2
-
-func (r JobRun) isRefusal() bool { return r.Result == RunRefused }
-
-// stamp tells the scheduled runs of a job apart.
-func (r JobRun) stamp() time.Time {
-	if r.Start.IsZero() {
-		return r.Due
-	}
-	return r.Start
-}
-
-// settledExtras returns the extra runs, with a result for those whose attempt no longer holds the lock.
-func (r jobRecord) settledExtras(holds func(attempt string) bool) extraRuns {
-	var extras extraRuns
-	if json.Unmarshal(r.extra.GetValue(), &extras) != nil { // like a damaged history, it must not stop the job
-		return nil
-	}
-	extras = extras[:min(len(extras), maxExtraRuns)]
-	for i := range extras {
-		run := &extras[i]
-		if run.Result == RunRunning && !holds(run.Attempt) {
-			run.Result = RunLost
-		}
-		r.applyCancellation(&run.JobRun)
-	}
-	return extras
-}
-
-// with returns the extra runs with a newer one, which follows all runs of the history. Runs by hand make room before refusals do.
-func (x extraRuns) with(run extraRun, h jobHistory) extraRuns {
-	run.After = h.newest().stamp()
-	for i, old := range slices.Backward(x) {
-		if len(x) == maxExtraRuns && !old.isRefusal() {
-			return slices.Concat(extraRuns{run}, x[:i], x[i+1:])
-		}
-	}
-	return append(extraRuns{run}, x[:min(len(x), maxExtraRuns-1)]...)
-}
-
-func (x extraRuns) withoutRefusalOf(host string) extraRuns {
-	return slices.DeleteFunc(slices.Clone(x), func(run extraRun) bool { return run.isRefusal() && run.Host == host })
-}
-
-// mergedWith returns Job.Runs.
-func (x extraRuns) mergedWith(scheduled []JobRun) []JobRun {
-	all := []JobRun{}
-	for _, run := range scheduled {
-		for len(x) > 0 && x[0].After.Equal(run.stamp()) {
-			all = append(all, x[0].JobRun)
-			x = x[1:]
-		}
-		all = append(all, run)
-	}
-	for _, older := range x {
-		all = append(all, older.JobRun)
-	}
-	recent := min(len(all), maxRuns)
-	olderRefusals := slices.DeleteFunc(all[recent:], func(run JobRun) bool { return !run.isRefusal() })
-	return append(all[:recent], olderRefusals...)
-}
-
-// RefuseJob records that this host cannot run a job as it is set up. The job counts as failed until this host calls
-// JobStart.Announce. Other hosts can still run each due time.
-func RefuseJob(ctx context.Context, session *Session, name string) error {
-	now := runClock()
-	refusal := extraRun{JobRun: JobRun{Due: now, Host: session.host, Start: now, End: now, Result: RunRefused}}
-	return updateJob(ctx, session.client, name, func(j *storedJob) ([]clientv3.Op, error) {
-		return []clientv3.Op{j.putExtras(j.extras.withoutRefusalOf(session.host).with(refusal, j.history))}, nil
-	})
-}
 
 // manualTimeout limits how long each access to the record delays a run by hand.
 const manualTimeout = 5 * time.Second
@@ -107,15 +24,15 @@ func (h *Hold) RunManually(ctx context.Context, f func(context.Context) error) e
 	if !h.canRunJobs() || !e.isJob(ctx) {
 		return f(ctx)
 	}
-	now := runClock()
-	run := JobRun{Due: now, Host: e.session.host, Start: now, Result: RunRunning, Manual: true}
+	now := jobrecord.Now()
+	run := jobrecord.Run{Due: now, Host: e.session.host, Start: now, Result: jobrecord.Running, Manual: true}
 	e.noteManualRun(ctx, run)
 	result, interrupted := h.runCancellably(ctx, run.Due, f)
 	if interrupted != nil {
-		e.noteManualRun(ctx, run.ended(resultOfInterruption(interrupted), nil))
+		e.noteManualRun(ctx, run.Ended(resultOfInterruption(interrupted), nil))
 		return errors.Join(result, interrupted)
 	}
-	e.noteManualRun(ctx, run.ended(resultOf(result), result))
+	e.noteManualRun(ctx, run.Ended(resultOf(result), result))
 	return result
 }
 
@@ -126,24 +43,24 @@ func (e *entry) isJob(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, manualTimeout)
 	defer cancel()
-	record, _ := e.readJobRecord(ctx, e.session.read) // empty without an answer
-	return record.exists()
+	record, _ := jobrecord.ReadRecord(ctx, e.session.read, e.path) // empty without an answer
+	return record.Exists()
 }
 
 // noteManualRun stores the beginning or the end of a run by hand.
-func (e *entry) noteManualRun(ctx context.Context, run JobRun) {
+func (e *entry) noteManualRun(ctx context.Context, run jobrecord.Run) {
 	if e.ctx.Err() != nil { // the run shows as lost
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), manualTimeout)
 	defer cancel()
-	isSame := func(other extraRun) bool { return other.Attempt == e.attempt() && other.Start.Equal(run.Start) }
-	err := updateJob(ctx, e.session.client, e.name(), func(j *storedJob) ([]clientv3.Op, error) {
-		if j.keyOfAttempt(e.attempt()) == nil {
+	isSame := func(other jobrecord.Extra) bool { return other.Attempt == e.attempt() && other.Start.Equal(run.Start) }
+	err := jobrecord.Update(ctx, e.session.client, e.name(), func(j *jobrecord.Stored) ([]clientv3.Op, error) {
+		if j.KeyOfAttempt(e.attempt()) == nil {
 			return nil, e.keyDeleted()
 		}
-		others := slices.DeleteFunc(j.extras, isSame)
-		return []clientv3.Op{j.putExtras(others.with(extraRun{JobRun: run, Attempt: e.attempt()}, j.history))}, nil
+		others := slices.DeleteFunc(j.Extras, isSame)
+		return []clientv3.Op{j.PutExtras(others.With(jobrecord.Extra{Run: run, Attempt: e.attempt()}, j.History))}, nil
 	})
 	if err != nil {
 		e.session.warnOnce(fmt.Errorf("recipes: this run by hand is not recorded: %w", err))

@@ -6,15 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/jobrecord"
 	"github.com/coordd/coordd/recipes/internal/keys"
-	"github.com/coordd/coordd/recipes/internal/txn"
-	"github.com/coordd/coordd/recipes/schedule"
+	"github.com/coordd/coordd/recipes/internal/scan"
 )
 
 // ErrNoJob is the error for a name under which no job has run or is expected.
@@ -24,7 +22,7 @@ var ErrNoJob = errors.New("recipes: no such job")
 type Job struct {
 	Name     string `json:"name"`
 	Path     string `json:"-"`                  // what its keys begin with, without the slash
-	Schedule string `json:"schedule,omitempty"` // as Hold.RunScheduled or ExpectJob has last stored it
+	Schedule string `json:"schedule,omitempty"` // of the last start that had one
 	// Next is the first due time for which the job has not run and is not running. It is zero without a schedule, after the
 	// schedule's end, and if the newest run did not follow the schedule.
 	Next         time.Time `json:"next,omitzero"`
@@ -83,96 +81,85 @@ func (j Job) LastScheduled() JobRun {
 	return JobRun{}
 }
 
-// ListJobs returns the jobs below DefaultLockPrefix, sorted by name and at one revision. Like List, it reads the keys of all
+// ListJobs returns the jobs below DefaultLockPrefix, sorted by name and at one revision. It reads the keys of all
 // locks, or of those that the user may read.
 func ListJobs(ctx context.Context, kv clientv3.KV) ([]Job, error) {
-	kvs, _, err := newLister(ctx, kv).keysBelow(ctx, DefaultLockPrefix)
+	kvs, _, err := scan.New(ctx, kv).KeysBelow(ctx, DefaultLockPrefix)
 	if err != nil {
 		return nil, err
 	}
-	return jobsOf(kvs), nil
+
+	jobs := []Job{}
+	for _, stored := range jobrecord.List(kvs) {
+		jobs = append(jobs, jobOf(stored))
+	}
+	slices.SortFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Name, b.Name) })
+	return jobs, nil
 }
 
 // ReadJob returns one job, or ErrNoJob.
 func ReadJob(ctx context.Context, kv clientv3.KV, name string) (Job, error) {
-	stored, err := readStoredJob(ctx, kv, name)
+	stored, err := jobrecord.Read(ctx, kv, name)
 	if err != nil {
 		return Job{}, err
 	}
-	if !stored.record.exists() {
+	if !stored.Record.Exists() {
 		return Job{}, fmt.Errorf("%w: %q", ErrNoJob, name)
 	}
-	return stored.job(), nil
+	return jobOf(stored), nil
 }
 
-// ExpectJob stores the schedule of a job that has never run, so that it is overdue if it misses its first due time after now. It
-// changes nothing if anything is stored about the job.
-func ExpectJob(ctx context.Context, kv clientv3.KV, name string, s *schedule.Schedule, now time.Time) error {
-	path, err := keys.Path(DefaultLockPrefix, name)
-	if err != nil {
-		return err
+func jobOf(stored *jobrecord.Stored) Job {
+	job := Job{
+		Name:         keys.Name(stored.Path),
+		Path:         stored.Path,
+		Schedule:     stored.History.Schedule,
+		Next:         stored.Next(),
+		DelaySeconds: int64(stored.History.Delay.Seconds()),
+		Runs:         []JobRun{},
 	}
-	put := clientv3.OpPut(path+keys.History, keys.JSON(jobHistory{Schedule: s.String(), First: s.Next(now).UTC()}))
-	if _, err := kv.Txn(ctx).If(txn.Absent(path + keys.Ran).WithPrefix()).Then(put).Commit(); err != nil {
-		return fmt.Errorf("recipes: expect the job %q: %w", name, err)
+	for _, r := range stored.Runs() {
+		job.Runs = append(job.Runs, JobRun{Due: r.Due, Host: r.Host, Start: r.Start, End: r.End, Result: RunResult(r.Result), ExitCode: r.ExitCode, Manual: r.Manual})
 	}
-	return nil
+	return job
 }
 
-// ForgetJob deletes all that is stored about a job, so its next caller runs it for any time. The error is ErrLocked while
-// somebody holds the job's lock or waits for it, and ErrNoJob if nothing is stored.
-func ForgetJob(ctx context.Context, kv clientv3.KV, name string) error {
-	path, err := keys.Path(DefaultLockPrefix, name)
-	if err != nil {
-		return err
-	}
-	// It is sent once: a late copy could delete the record of the next run.
-	resp, err := kv.Txn(ctx).If(txn.Absent(path + keys.QueueDir).WithPrefix()).Then(txn.DeletePrefixes(path + keys.Ran)...).Commit()
-	switch {
-	case err != nil:
-		return fmt.Errorf("recipes: forget the job %q: %w", name, err)
-	case !resp.Succeeded:
-		return fmt.Errorf("recipes: forget the job %q: %w", name, ErrLocked)
-	case resp.Responses[0].GetResponseDeleteRange().GetDeleted() == 0:
-		return fmt.Errorf("%w: %q", ErrNoJob, name)
-	}
-	return nil
+// RunResult says how a run of a job has ended.
+type RunResult string
+
+// The values of RunResult. After a run that is interrupted, lost, unstarted or postponed, the next caller runs the job again.
+const (
+	RunRunning     RunResult = jobrecord.Running
+	RunSucceeded   RunResult = jobrecord.Succeeded
+	RunFailed      RunResult = jobrecord.Failed
+	RunFinished    RunResult = jobrecord.Finished    // with an unknown result: an earlier release has recorded it, or the store was full
+	RunInterrupted RunResult = jobrecord.Interrupted // it was told to stop
+	RunLost        RunResult = jobrecord.Lost        // its hold ended first, as when its host dies
+	RunCancelled   RunResult = jobrecord.Cancelled   // an operator has cancelled it
+	RunRefused     RunResult = jobrecord.Refused     // the host cannot run the job as it is set up
+	RunUnstarted   RunResult = jobrecord.Unstarted   // see ErrUnstarted
+	RunPostponed   RunResult = jobrecord.Postponed   // see ErrPostponed
+)
+
+// A caller that does not begin the work of a run ends the run's context with one of these causes. The due time stays open.
+var (
+	// ErrUnstarted says that this host lacks something that the job needs. The job counts as failed until a host begins it.
+	ErrUnstarted = errors.New("the job has not started")
+	// ErrPostponed says that this host would soon interrupt the job.
+	ErrPostponed = errors.New("the host is about to reboot or update")
+)
+
+// JobRun is one run of a job. Fields that are not known are zero.
+type JobRun struct {
+	Due    time.Time `json:"due"`
+	Host   string    `json:"host,omitempty"`
+	Start  time.Time `json:"start,omitzero"`
+	End    time.Time `json:"end,omitzero"`
+	Result RunResult `json:"result"`
+	// ExitCode is that of a failed run whose error has a method ExitCode, as *exec.ExitError has.
+	ExitCode int `json:"exit_code,omitempty"`
+	// Manual marks a run of Hold.RunManually. Its Due is its Start, like that of a refusal.
+	Manual bool `json:"manual,omitempty"`
 }
 
-// jobsOf finds the jobs in keys below DefaultLockPrefix.
-func jobsOf(kvs []*mvccpb.KeyValue) []Job {
-	byKey := indexByKey(kvs)
-	paths := map[string]bool{}
-	for _, kv := range kvs {
-		escaped, below, _ := strings.Cut(string(kv.Key[len(DefaultLockPrefix)+1:]), "/")
-		if strings.HasPrefix("/"+below, keys.Ran) {
-			paths[DefaultLockPrefix+"/"+escaped] = true
-		}
-	}
-	jobs := []Job{}
-	for path := range paths {
-		jobs = append(jobs, newStoredJob(path, byKey).job())
-	}
-	slices.SortFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Name, b.Name) })
-	return jobs
-}
-
-// next returns Job.Next, given the due time of the last recorded run.
-func (h jobHistory) next(last time.Time) time.Time {
-	s, err := schedule.Parse(h.Schedule, time.UTC)
-	if err != nil {
-		return time.Time{}
-	}
-	if len(h.Runs) == 0 || h.First.After(h.newest().Due) {
-		return h.openTime(last)
-	}
-	switch newest := h.Runs[0].Due; {
-	case !s.Due(newest).Equal(newest):
-		return time.Time{}
-	case h.isRunning():
-		return s.Next(newest).UTC()
-	case last.IsZero():
-		return h.Runs[len(h.Runs)-1].Due
-	}
-	return s.Next(last).UTC()
-}
+func (r JobRun) isRefusal() bool { return r.Result == RunRefused }

@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/jobrecord"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/schedule"
 )
@@ -101,7 +102,7 @@ func TestHistoryBesideAnEarlierRelease(t *testing.T) {
 	j := newNightly(newFixture(t))
 	path, _ := keys.Path(DefaultLockPrefix, j.name)
 	runReleased := func(day int) {
-		record := []clientv3.Op{clientv3.OpDelete(path+"/ran/", clientv3.WithPrefix()), clientv3.OpPut(path+"/ran", timeText(night(day)))}
+		record := []clientv3.Op{clientv3.OpDelete(path+"/ran/", clientv3.WithPrefix()), clientv3.OpPut(path+"/ran", jobrecord.TimeText(night(day)))}
 		if _, err := j.client.Txn(t.Context()).Then(record...).Commit(); err != nil {
 			t.Fatal(err)
 		}
@@ -133,7 +134,7 @@ func TestHistoryInAFullStore(t *testing.T) {
 			f.Fatal(err)
 		}
 		job, err := ReadJob(f.Context(), f.client, j.name)
-		if err != nil || len(job.Runs) != 1 || !job.Runs[0].Result.counts() || !job.Next.Equal(night(2)) {
+		if err != nil || len(job.Runs) != 1 || !jobrecord.Counts(string(job.Runs[0].Result)) || !job.Next.Equal(night(2)) {
 			f.Errorf("the job is %+v: %v", job, err)
 		}
 	})
@@ -165,7 +166,7 @@ func TestExpectedJobIsDueBeforeItsFirstRun(t *testing.T) {
 		expect := func(now time.Time) {
 			daily, err := schedule.Parse("daily", time.UTC)
 			if err == nil {
-				err = ExpectJob(f.Context(), f.client, j.name, daily, now)
+				err = JobStart{Schedule: daily, Time: now}.Announce(f.Context(), f.session, j.name)
 			}
 			if err != nil {
 				f.Fatal(err)

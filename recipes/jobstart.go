@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/internal/jobrecord"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/retry"
 	"github.com/coordd/coordd/recipes/schedule"
@@ -98,34 +99,34 @@ func (l *lock) checkLatestStart(ctx context.Context) error {
 // Run is Hold.RunScheduled for the due time that the start serves now, or for a later one that an earlier schedule has left open.
 // It passes that time to f, and returns it.
 func (s JobStart) Run(ctx context.Context, h *Hold, f func(context.Context, time.Time) error) (due time.Time, ran bool, err error) {
-	request := &runRequest{due: s.Due(time.Now()), schedule: s.Schedule.String(), delay: s.Delay, takesOpenTime: true}
-	ran, err = h.runIfDue(ctx, request, func(ctx context.Context) error { return f(ctx, request.due) })
-	return request.due, ran, err
+	request := &runRequest{Request: jobrecord.Request{Due: s.Due(time.Now()), Schedule: s.Schedule.String(), Delay: s.Delay, TakesOpenTime: true}}
+	ran, err = h.runIfDue(ctx, request, func(ctx context.Context) error { return f(ctx, request.Due) })
+	return request.Due, ran, err
 }
 
 // Announce stores the schedule without a run. A new or changed schedule counts from its first due time after the start, but a
 // job that has missed a time, or must repeat a run, stays due. While the job runs, the schedule of that run stays. Announce also
-// takes back this host's RefuseJob.
+// takes back a refusal of this host.
 func (s JobStart) Announce(ctx context.Context, session *Session, name string) error {
-	return updateJob(ctx, session.client, name, func(j *storedJob) (puts []clientv3.Op, _ error) {
-		if extras := j.extras.withoutRefusalOf(session.host); len(extras) < len(j.extras) {
-			puts = append(puts, j.putExtras(extras))
+	return jobrecord.Update(ctx, session.client, name, func(j *jobrecord.Stored) (puts []clientv3.Op, _ error) {
+		if extras := j.Extras.WithoutRefusalOf(session.host); len(extras) < len(j.Extras) {
+			puts = append(puts, j.PutExtras(extras))
 		}
-		h := j.history
+		h := j.History
 		isChanged := h.Schedule != s.Schedule.String()
-		if h.isRunning() || (!isChanged && h.Delay == s.Delay) {
+		if h.IsRunning() || (!isChanged && h.Delay == s.Delay) {
 			return puts, nil
 		}
 		if isChanged {
 			h.Schedule = s.Schedule.String()
-			h.First = s.firstDue(j.job())
+			h.First = s.firstDue(jobOf(j))
 		}
 		h.Delay = s.Delay
-		return append(puts, j.putHistory(h)), nil
+		return append(puts, jobrecord.PutHistory(j.Path, h)), nil
 	})
 }
 
-// firstDue returns jobHistory.First for a job that changes to the schedule of the start.
+// firstDue returns jobrecord.History.First for a job that changes to the schedule of the start.
 func (s JobStart) firstDue(job Job) time.Time {
 	if job.Overdue(s.Since) > 0 && job.Next.After(job.LastScheduled().Due) {
 		return job.Next

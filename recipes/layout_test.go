@@ -54,7 +54,7 @@ func TestLockerLeavesOutEtcdsKey(t *testing.T) {
 func TestDefaultMutexWithoutThePermissionForEtcdsKey(t *testing.T) {
 	t.Parallel()
 	onEachOwnStore(t, func(f *fixture) {
-		ctx, s := f.Context(), newShop(f, KeyPrefixes("shop/")...)
+		ctx, s := f.Context(), newShop(f, Tools.KeyPrefixes("shop/")...)
 		events := make(chan State, 10)
 		session, err := NewSession(ctx, s.user, &SessionOptions{TTLSeconds: 600, Notify: func(e Event) { events <- e.State }})
 		testenv.Must(f, err)

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -140,7 +141,7 @@ func (e *Election) readEitherLeader(ctx context.Context, what string) (leaderVie
 
 // readOldestContender returns the oldest contender below path as of a revision, or nil.
 func readOldestContender(ctx context.Context, read txn.Reader, path string, at int64) (oldest *mvccpb.KeyValue, err error) {
-	contenders, err := readAllContenders(ctx, read, path, at)
+	contenders, err := places.ReadAllContenders(ctx, read, path, at)
 	for _, kv := range contenders {
 		if oldest == nil || kv.CreateRevision < oldest.CreateRevision {
 			oldest = kv

@@ -211,7 +211,7 @@ func TestElectionInBothLayoutsIsListedAndBrokenAsOne(t *testing.T) {
 	inBoth := func(s *Session) *Election { return NewElection(s, name, &ElectionOptions{BothLayouts: true}) }
 	listed := func(want ...string) []Place {
 		t.Helper()
-		all, err := ListKinds(ctx, f.client, []Kind{{electionKind, DefaultElectionPrefix}})
+		all, err := Tools.ListNames(ctx, f.client, []Kind{{electionKind, DefaultElectionPrefix}}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -143,7 +143,7 @@ func TestChangedEpochEndsSessions(t *testing.T) {
 	f.client.Watcher = withoutEpochs{f.client.Watcher}
 	f.session = openSession(t, f.client, 60)
 	hold := f.lock(f.mutex(f.session, "one"))
-	if epoch, _, err := ReadEpoch(t.Context(), f.client); epoch != hold.Token().Fields().Epoch || err != nil {
+	if epoch, _, err := Tools.ReadEpoch(t.Context(), f.client); epoch != hold.Token().Fields().Epoch || err != nil {
 		t.Errorf("the token is %s, but the store has epoch %d: %v", hold.Token(), epoch, err)
 	}
 	f.unlock(hold)

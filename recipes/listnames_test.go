@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc"
 
+	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
@@ -51,7 +52,7 @@ func TestListNamesIsAPartOfListKinds(t *testing.T) {
 		); err != nil {
 			f.Fatal(err)
 		}
-		all, err := ListKinds(ctx, f.client, Kinds())
+		all, err := Tools.ListNames(ctx, f.client, Tools.Kinds(), nil)
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -59,7 +60,7 @@ func TestListNamesIsAPartOfListKinds(t *testing.T) {
 		var leaseRequests atomic.Int64
 		client, listed := f.countingLeaseRequests(&leaseRequests), 0
 		for _, names := range [][]string{{"a"}, {"a/b"}, {"e"}, {"free"}, {"e", "a/b", "a", "a"}} {
-			some, err := ListNames(ctx, client, Kinds(), names)
+			some, err := Tools.ListNames(ctx, client, Tools.Kinds(), names)
 			if err != nil {
 				f.Fatal(err)
 			}
@@ -85,16 +86,16 @@ func TestListNamesFindsAHolderAmongManyKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	var puts []clientv3.Op
-	for i := range 2*lastEtcdPage + 1 {
+	for i := range 2*places.LastEtcdPage + 1 {
 		puts = append(puts, clientv3.OpPut(fmt.Sprint("a/#", i), "")) // these sort before the holder
 	}
-	for some := range slices.Chunk(puts, txn.MaxReads) {
+	for some := range slices.Chunk(puts, txn.MaxOps) {
 		if _, err := f.client.Txn(t.Context()).Then(some...).Commit(); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	all, err := ListNames(t.Context(), f.client, Kinds()[:1], []string{"a"})
+	all, err := Tools.ListNames(t.Context(), f.client, Tools.Kinds()[:1], []string{"a"})
 	if err != nil || len(all[0].Listings) != 1 || len(all[0].Listings[0].Places) != 1 {
 		t.Errorf("ListNames returned %+v, %v; want one lock with one place", all, err)
 	}
@@ -105,7 +106,7 @@ func TestListShowsWhoHasNotConfirmed(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		b := f.double(f.session, 2)
 		states := func() (states []State) {
-			all, err := ListNames(f.Context(), f.client, []Kind{{doubleBarrierKind, f.options.Prefix}}, []string{"one"})
+			all, err := Tools.ListNames(f.Context(), f.client, []Kind{{"double-barrier", f.options.Prefix}}, []string{"one"})
 			if err != nil {
 				f.Fatal(err)
 			}

@@ -27,7 +27,7 @@ func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 		// Another store can have the same path. Namespaces of one cluster have different epochs.
 		x, y := a.session.epoch, b.session.epoch
 		byPath := cmp.Compare(strings.TrimSuffix(a.path, "/"), strings.TrimSuffix(b.path, "/")) // in etcd's layout, by name
-		return cmp.Or(byPath, cmp.Compare(x.cluster, y.cluster), cmp.Compare(x.text, y.text))
+		return cmp.Or(byPath, cmp.Compare(x.Cluster, y.Cluster), cmp.Compare(x.Text, y.Text))
 	})
 	for i, m := range sorted {
 		if slices.ContainsFunc(sorted[:i], func(other *Mutex) bool { return m.isSame(ctx, other) }) {

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/jobrecord"
 )
 
 // Locker has the options of [WithLock], [WithSemaphore], [Lead], [RunOnce] and [Share]. Those functions are the methods of
@@ -113,7 +114,7 @@ func (l Locker) Lead(
 func (l Locker) RunOnce(
 	ctx context.Context, client *clientv3.Client, name string, scheduled time.Time, f func(context.Context, fence.Token) error,
 ) (ran bool, err error) {
-	request := &runRequest{due: scheduled}
+	request := &runRequest{Request: jobrecord.Request{Due: scheduled}}
 	if deadline, ok := ctx.Deadline(); ok {
 		request.recordBy = deadline.Add(contexts.CleanupGrace)
 	}

@@ -117,7 +117,7 @@ func TestHolderOfAnEtcdKeyIsNoLeftover(t *testing.T) {
 	onEachOwnStore(t, func(f *fixture) {
 		f.lock(NewMutex(f.session, "alone", &MutexOptions{EtcdLayout: true}))
 		shown := f.lock(f.inBoth(f.session, "shown", true))
-		testenv.Must(f, second(f.client.Delete(f.Context(), EtcdLockKeys(shown.Key())[1])))
+		testenv.Must(f, second(f.client.Delete(f.Context(), Tools.EtcdLockKeys(shown.Key())[1])))
 		f.wantLocked(f.inBoth(f.session, "alone", false))
 		f.wantLocked(f.inBoth(f.session, "shown", false))
 		testenv.Must(f, second(f.client.Compact(f.Context(), f.revision())))

@@ -161,3 +161,14 @@ func (p *contended) entryIn(dir, attempt, value string) *entry {
 	e.named = p.attempt != ""
 	return e
 }
+
+// Kind is a kind of recipe, such as "lock", with the prefix of its keys.
+type Kind struct{ Name, Prefix string }
+
+// The names of the kinds that have holders and waiters.
+const (
+	lockKind      = "lock"
+	semaphoreKind = "semaphore"
+	electionKind  = "election"
+	queueKind     = "queue"
+)

@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
@@ -130,8 +131,8 @@ func (e *entry) recheck() {
 		_, _ = e.read(e.ctx) // a loss ends e.ctx
 		return
 	}
-	if resp, err := e.read(e.ctx, readAsks(e.nativeKey())...); err == nil {
-		e.ask(lastAsk(resp, e.revision))
+	if resp, err := e.read(e.ctx, places.ReadAsks(e.nativeKey())...); err == nil {
+		e.ask(places.LastAsk(resp, e.revision))
 	}
 }
 
@@ -152,9 +153,9 @@ func (e *entry) findBreaker(ctx context.Context, tombstone *mvccpb.KeyValue) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	resp, err := txn.NewReads(e.session.client).Read(ctx, readAsks(e.nativeKey(), clientv3.WithRev(tombstone.ModRevision-1))...)
+	resp, err := txn.NewReads(e.session.client).Read(ctx, places.ReadAsks(e.nativeKey(), clientv3.WithRev(tombstone.ModRevision-1))...)
 	if err == nil {
-		e.ask(lastAsk(resp, e.revision))
+		e.ask(places.LastAsk(resp, e.revision))
 	}
 }
 

@@ -51,7 +51,7 @@ func TestPlacesOfALock(t *testing.T) {
 		hold := f.await(w)
 		places, err = m.Places(ctx)
 		f.wantPlaces(places, err, "holding, waiting to read")
-		all, err := List(ctx, f.client, f.options.Prefix)
+		all, err := Tools.List(ctx, f.client, f.options.Prefix)
 		if err != nil || len(all) != 1 || all[0].Name != "a/b" || outline(all[0].Places) != outline(places) {
 			f.Errorf("List = %+v, %v", all, err)
 		}
@@ -68,7 +68,7 @@ func TestPlacesOfASemaphore(t *testing.T) {
 	f.awaitWaiting(s, 1)
 	places, err := s.Places(t.Context())
 	f.wantPlaces(places, err, "holding 2, waiting 3")
-	all, err := List(t.Context(), f.client, f.semaphores())
+	all, err := Tools.List(t.Context(), f.client, f.semaphores())
 	if err != nil || len(all) != 1 || all[0].Limit == nil || *all[0].Limit != 3 {
 		t.Errorf("List = %+v, %v", all, err)
 	}

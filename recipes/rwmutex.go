@@ -198,7 +198,7 @@ func (u *upgrade) giveUp(ctx context.Context) error {
 func (u *upgrade) commit(ctx context.Context, ops []clientv3.Op, when ...clientv3.Cmp) (*clientv3.TxnResponse, error) {
 	r, w := u.reader, u.writer
 	resp, err := r.session.client.Txn(ctx).
-		If(append(when, r.guard(), r.session.epoch.unchanged())...).
+		If(append(when, r.guard(), r.session.epoch.Unchanged())...).
 		Then(ops...).
 		Else(clientv3.OpGet(r.key), clientv3.OpGet(EpochKey), clientv3.OpGet(w.key)).Commit()
 	if err != nil {

@@ -41,7 +41,7 @@ func (h *Hold) Save() string {
 	e := h.entry
 	return base64.RawURLEncoding.EncodeToString([]byte(keys.JSON(savedHold{
 		Lease: e.session.lease, What: e.what, Path: e.path, Key: e.key, Also: e.relatedKeys, Mirror: e.mirror, Ambiguous: e.ambiguous(),
-		Revision: e.revision, Granted: h.granted, Mode: h.mode, Epoch: e.session.epoch.text, Mirrored: e.outlivesMirror,
+		Revision: e.revision, Granted: h.granted, Mode: h.mode, Epoch: e.session.epoch.Text, Mirrored: e.outlivesMirror,
 	})))
 }
 
@@ -74,7 +74,7 @@ func (w savedHold) valid() bool {
 }
 
 func (s *Session) resume(ctx context.Context, was savedHold) (*Hold, error) {
-	if was.Epoch != s.epoch.text {
+	if was.Epoch != s.epoch.Text {
 		return nil, &LostError{What: was.What + " " + was.Path, Err: ErrEpochChanged}
 	}
 	e := (&object{session: s, what: was.What, path: was.Path}).newEntry(was.Key, "")

@@ -114,7 +114,7 @@ type Session struct {
 	host       string
 	ttl        time.Duration // as granted; before that, as requested
 	now        func() time.Duration
-	epoch      epoch
+	epoch      sessionEpoch
 	// delayLease outlives lease by the lock delay; NoLease without one.
 	delayLease clientv3.LeaseID
 	// attached says that somebody else keeps the lease alive: see AttachSession.

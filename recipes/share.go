@@ -251,7 +251,7 @@ func (c *shareCall) revokeFormerLease(ctx context.Context, s *Session) {
 		return
 	}
 
-	if former.epoch.number == s.epoch.number { // a restored store may have given the ID to another client
+	if former.epoch.Number == s.epoch.Number { // a restored store may have given the ID to another client
 		_ = s.revoke(ctx, former.lease) // if the store refuses, the lease expires
 	}
 }

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/scan"
 	"github.com/coordd/coordd/recipes/internal/shardplan"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
@@ -77,7 +78,7 @@ func ReadShare(ctx context.Context, kv clientv3.KV, name string) (ShareState, er
 // It reads the registrations first, because a name that is not shared can have any number of locks below it.
 func readShareKeys(ctx context.Context, kv clientv3.KV, name string) (kvs []*mvccpb.KeyValue, shards int, err error) {
 	prefix := sharePrefix(name)
-	registrations, revision, err := readPrefixes(ctx, kv, []string{prefix + workersLock + keys.ReadersDir})
+	registrations, revision, err := scan.Prefixes(ctx, kv, prefix+workersLock+keys.ReadersDir)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -91,9 +92,8 @@ func readShareKeys(ctx context.Context, kv clientv3.KV, name string) (kvs []*mvc
 		return nil, 0, nil
 	}
 
-	collect := func(key *mvccpb.KeyValue) { kvs = append(kvs, key) }
-	end := clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix))
-	if _, err := eachKey(ctx, kv, prefix, revision, collect, end, clientv3.WithLimit(listPage)); err != nil {
+	kvs, _, err = scan.PrefixAt(ctx, kv, prefix, revision)
+	if err != nil {
 		return nil, 0, err
 	}
 	slices.SortFunc(kvs, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })

@@ -21,7 +21,7 @@ type neighbors struct {
 func TestCallsNeedNoRightsToAnotherLease(t *testing.T) {
 	t.Parallel()
 	onEachOwnStore(t, func(f *fixture) {
-		s := newShop(f, KeyPrefixes("shop/")...)
+		s := newShop(f, Tools.KeyPrefixes("shop/")...)
 		for name, test := range map[string]func(neighbors, string){
 			"ask":                neighbors.testAsk,
 			"break":              neighbors.testBreak,

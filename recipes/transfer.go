@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
@@ -117,8 +118,8 @@ func (e *entry) passLeaderKey(next successor, key string, pending []clientv3.Op)
 
 // offer is appoint for a user who may not use the candidate's lease.
 func (e *entry) offer(ctx context.Context, next successor) error {
-	own := newThirdParty(e.session.client)
-	lease, err := own.grant(ctx, offerSeconds)
+	own := places.NewEditor(e.session.client)
+	lease, err := own.Grant(ctx, offerSeconds)
 	if err != nil {
 		return err
 	}
@@ -136,7 +137,7 @@ func (e *entry) offer(ctx context.Context, next successor) error {
 		err = e.handOver(ctx, next, txn.DeletePrefixes(e.key), puts)
 	}
 	if err == nil {
-		own.expireLater(ctx, e.tombstone())
+		own.ExpireLater(ctx, e.tombstone())
 	}
 	return err
 }

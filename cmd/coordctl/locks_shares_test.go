@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -65,7 +66,7 @@ func TestLocksSummarizesASharedName(t *testing.T) {
 		}
 
 		var result struct {
-			Listings []recipes.Listing
+			Listings []admin.Listing
 			Shares   []struct {
 				Shards  int
 				Workers []struct{ Shards []int }

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // outline summarizes one line of coordctl locks -w json --watch.
@@ -21,7 +22,7 @@ func outline(t *testing.T, line string) string {
 	var state struct {
 		Listings []struct {
 			Kind string
-			recipes.Listing
+			admin.Listing
 		}
 	}
 	if err := json.Unmarshal([]byte(line), &state); err != nil {

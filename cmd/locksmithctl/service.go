@@ -15,8 +15,8 @@ import (
 	"github.com/coordd/coordd/locksmith/elected"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/render"
-	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 var serviceCommand = command{
@@ -86,18 +86,18 @@ Without NAME, it lists the services that the user may read. The role lock-viewer
 			return result{}, err
 		}
 
-		found = append([]recipes.Service{}, found...) // JSON never has null
+		found = append([]services.Service{}, found...) // JSON never has null
 		return result{JSON: found, Text: func(w io.Writer) { render.Services(w, found) }}, nil
 	},
 }
 
 // namedServices returns the service that the command names or, without a name, all that the user may read.
-func (r request) namedServices() ([]recipes.Service, error) {
+func (r request) namedServices() ([]services.Service, error) {
 	if r.serviceName == "" {
-		return recipes.ListServices(r.Ctx, r.store)
+		return services.List(r.Ctx, r.store)
 	}
 	found, err := elected.Find(r.Ctx, r.store, r.serviceName)
-	return []recipes.Service{found}, err
+	return []services.Service{found}, err
 }
 
 func serviceMoveCommand(f *pflag.FlagSet) command {
@@ -162,7 +162,7 @@ Without HOST, it removes all candidates, which ends the alert for a service with
 			if r.dryRun {
 				continue
 			}
-			if err := recipes.ForgetCandidate(r.Ctx, r.store, candidate); err != nil {
+			if err := services.Forget(r.Ctx, r.store, candidate); err != nil {
 				return result{}, err
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -46,20 +47,20 @@ func headlineSetup() setup {
 
 // createLockUser gives lockUser the least permissions that the system's lock needs, and dataPrefix.
 func createLockUser(t *experiment.T, s *system) {
-	admin := s.admin(t)
-	must.Get(admin.RoleAdd(t, lockUser))
+	root := s.admin(t)
+	must.Get(root.RoleAdd(t, lockUser))
 
 	prefixes := []string{lockPrefix}
 	if s.name != "etcd" {
-		prefixes = append(recipes.KeyPrefixes(lockPrefix), recipes.KeyPrefixes(dataPrefix)...)
-		must.Get(admin.RoleGrantPermission(t, lockUser, recipes.EpochKey, "", clientv3.PermissionType(clientv3.PermRead)))
+		prefixes = append(admin.KeyPrefixes(lockPrefix), admin.KeyPrefixes(dataPrefix)...)
+		must.Get(root.RoleGrantPermission(t, lockUser, recipes.EpochKey, "", clientv3.PermissionType(clientv3.PermRead)))
 	}
 	for _, prefix := range append(prefixes, dataPrefix) {
-		must.Get(admin.RoleGrantPermission(t, lockUser, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite)))
+		must.Get(root.RoleGrantPermission(t, lockUser, prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite)))
 	}
 
-	must.Get(admin.UserAdd(t, lockUser, lockUser))
-	must.Get(admin.UserGrantRole(t, lockUser, lockUser))
+	must.Get(root.UserAdd(t, lockUser, lockUser))
+	must.Get(root.UserGrantRole(t, lockUser, lockUser))
 	for _, m := range s.Members { // with this, each member has applied the changes before
 		must.Get(cluster.Login(t, m.ClientURL))
 	}

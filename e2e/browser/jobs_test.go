@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
@@ -43,7 +44,7 @@ func testJobs(t *testing.T, member string, client *clientv3.Client) {
 	p.sees("Last runs of <b>report</b>")
 	p.sees("*-*-* 02:00:00 Europe/Berlin")
 	for _, name := range []string{"backup", "<b>report</b>", "old"} {
-		testenv.Must(t, recipes.ForgetJob(harness.Context(t), client, name))
+		testenv.Must(t, admin.ForgetJob(harness.Context(t), client, name))
 	}
 	p.sees("No job has run.")
 }

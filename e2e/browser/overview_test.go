@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // seesProblem waits until the screen shows a problem with all texts.
@@ -128,7 +128,7 @@ func testHostileName(p *page, store *clientv3.Client) {
 	p.followProblem("job_failed")
 	p.sees("Last runs of " + name)
 	p.seesProblem("job_failed")
-	testenv.Must(p, recipes.ForgetJob(harness.Context(p), store, name))
+	testenv.Must(p, admin.ForgetJob(harness.Context(p), store, name))
 }
 
 // testStuckRollout checks that the overview and the navigation lead to a stuck rollout, although another one is newer.

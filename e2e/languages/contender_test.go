@@ -16,13 +16,12 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -161,8 +160,7 @@ func contendInGo(argument string) {
 	endpoints := strings.Split(task.Endpoints, ",")
 	config := cluster.Config(endpoints...)
 	config.Username, config.Password, config.DialTimeout = task.User, task.Password, harness.Timeout
-	config.DialOptions = append(config.DialOptions, recipes.HedgeLogins(endpoints))
-	client, err := clientv3.New(config)
+	client, err := connection.New(config)
 	if err != nil {
 		panic(err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // testPairs checks that all front doors agree on each name: one holder, one leader, one limit, one run. doors_test.go has
@@ -241,9 +242,9 @@ func (a *arena) wantOneWaiter(holder, waiter *attempt, r request, kind string) {
 		return // its only key has the reason as its value, so the list takes it for a candidate
 	}
 
-	kinds := slices.DeleteFunc(recipes.Kinds(), func(k recipes.Kind) bool { return k.Prefix != kind })
-	listings := harness.Retry(a.T, func(ctx context.Context) ([]recipes.KindListing, error) {
-		return recipes.ListNames(ctx, a.root, kinds, []string{r.Name})
+	kinds := slices.DeleteFunc(admin.Kinds(), func(k recipes.Kind) bool { return k.Prefix != kind })
+	listings := harness.Retry(a.T, func(ctx context.Context) ([]admin.KindListing, error) {
+		return admin.ListNames(ctx, a.root, kinds, []string{r.Name})
 	})[0].Listings
 	if len(listings) != 1 {
 		waiter.fatalf("and the holder %s have the listings %+v", holder.caller, listings)

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -59,7 +60,7 @@ func TestRestoreEndsHolders(t *testing.T) {
 			harness.Restore(t, c.restorer, backup, store, store.Members)
 			harness.StartReady(t, m)
 			if c.restorer != harness.Coordctl {
-				_, err := recipes.BumpEpoch(ctx, all)
+				_, err := admin.BumpEpoch(ctx, all)
 				testenv.Must(t, err)
 			}
 

@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // TestMoveFromEtcdAndBack follows docs/guides/move-from-etcd.md: it moves a cluster from etcd to coordd and back. Keys, their
@@ -83,7 +83,7 @@ func checkUsers(t *testing.T, c *cluster.Cluster) {
 // checkRaised checks that a restored cluster has written a new epoch first.
 func checkRaised(t *testing.T, c *cluster.Cluster, restored int64) {
 	t.Helper()
-	epoch, revision, err := recipes.ReadEpoch(harness.Context(t), harness.NewClient(t, c.Endpoints()...))
+	epoch, revision, err := admin.ReadEpoch(harness.Context(t), harness.NewClient(t, c.Endpoints()...))
 	if err != nil || epoch == 0 || revision != restored+1 {
 		t.Errorf("the epoch is %d with revision %d, want the first write after restored revision %d: %v", epoch, revision, restored, err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // withoutElections is the store as the role reboots sees it.
@@ -54,11 +55,11 @@ func TestLockOfAnotherMachineObeysItsStandbys(t *testing.T) {
 	testenv.Must(t, err)
 	group.DryRun()
 
-	enroll := func(id string) *recipes.Candidacy {
+	enroll := func(id string) *services.Candidacy {
 		session, err := recipes.NewSession(t.Context(), store, nil)
 		testenv.Must(t, err)
 		t.Cleanup(session.Detach)
-		c := recipes.NewCandidacy(session, "scheduler", id)
+		c := services.NewCandidacy(session, "scheduler", id)
 		testenv.Must(t, c.Enroll(t.Context()))
 		return c
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/service/leader"
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // Find returns the service with this name. One without candidates is an error, because the name is probably wrong.
-func Find(ctx context.Context, store *clientv3.Client, name string) (recipes.Service, error) {
-	s, err := recipes.ReadService(ctx, store, name)
+func Find(ctx context.Context, store *clientv3.Client, name string) (services.Service, error) {
+	s, err := services.Read(ctx, store, name)
 	if err != nil {
 		return s, err
 	}
@@ -43,7 +43,7 @@ type Move struct {
 }
 
 // Run returns when the service runs on the other machine. It returns the service as it is then, and a line for the operator.
-func (m *Move) Run(ctx context.Context) (s recipes.Service, outcome string, err error) {
+func (m *Move) Run(ctx context.Context) (s services.Service, outcome string, err error) {
 	reading, cancel := context.WithTimeout(ctx, m.Timeout)
 	defer cancel()
 	s, err = Find(reading, m.Store, m.Name)
@@ -75,7 +75,7 @@ func (m *Move) Run(ctx context.Context) (s recipes.Service, outcome string, err 
 
 // Removable returns the candidates of a service that have this host name or machine id or, with "", all. It refuses if one
 // of them is ready: only a machine that is gone may be removed from outside.
-func Removable(ctx context.Context, store *clientv3.Client, name, host string) (chosen []recipes.ServiceCandidate, err error) {
+func Removable(ctx context.Context, store *clientv3.Client, name, host string) (chosen []services.Candidate, err error) {
 	s, err := Find(ctx, store, name)
 	if err != nil {
 		return nil, err

@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // electedWarnings names the elected services that an update reaches, and that no canary tries for a soak.
@@ -17,14 +17,14 @@ func (a *Actions) electedWarnings(ctx context.Context, v *rollout.View, fleet *s
 		return nil
 	}
 
-	services, err := recipes.ListServices(ctx, a.Reports.Client())
+	services, err := services.List(ctx, a.Reports.Client())
 	if err != nil { // the role operator may not read elections; the agents warn too, but only after their updates
 		return nil
 	}
 	return untriedServices(v, services, fleet.Rules(v.Group).Group.SoakSeconds > 0)
 }
 
-func untriedServices(v *rollout.View, services []recipes.Service, hasSoak bool) (warnings []string) {
+func untriedServices(v *rollout.View, services []services.Service, hasSoak bool) (warnings []string) {
 	participants := v.Participants()
 	for _, s := range services {
 		updated, hasCanary := 0, false

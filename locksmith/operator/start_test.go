@@ -7,7 +7,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 func TestStartWarnsOfSharedMembers(t *testing.T) {
@@ -49,11 +49,11 @@ func TestStartNamesElectedServicesThatNoCanaryTries(t *testing.T) {
 		{"a", true, false},
 		{"other another", false, false},
 	} {
-		service := recipes.Service{Name: "scheduler"}
+		service := services.Service{Name: "scheduler"}
 		for id := range strings.FieldsSeq(c.candidates) {
-			service.Candidates = append(service.Candidates, recipes.ServiceCandidate{MachineID: id})
+			service.Candidates = append(service.Candidates, services.Candidate{MachineID: id})
 		}
-		if got := untriedServices(v, []recipes.Service{service}, c.hasSoak); (len(got) > 0) != c.warns {
+		if got := untriedServices(v, []services.Service{service}, c.hasSoak); (len(got) > 0) != c.warns {
 			t.Errorf("for %+v, the warnings are %q", c, got)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 var afterExpiry = noon.Add(MaxLifetime)
@@ -73,7 +73,7 @@ func TestPauseOutlastsTheExpiry(t *testing.T) {
 func TestPauseOutlastsARestore(t *testing.T) {
 	s := inMemory(t, 1)
 	v := s.pause(s.start(Request{}))
-	_, err := recipes.BumpEpoch(t.Context(), s.client)
+	_, err := admin.BumpEpoch(t.Context(), s.client)
 	testenv.Must(t, err)
 	s.bound(v.Targets[0].Target, noon, reason.RolloutExpired)
 	_, err = s.Cancel(t.Context(), v.ID, Decision{At: noon})

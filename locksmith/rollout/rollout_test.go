@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
@@ -258,7 +259,7 @@ func (s *site) lifeCycle() {
 	s.fails(err, ErrNotFound, "nope")
 
 	v = s.start(Request{})
-	_, err = recipes.BumpEpoch(ctx, s.client)
+	_, err = admin.BumpEpoch(ctx, s.client)
 	testenv.Must(s.T, err)
 	if a := s.assignment(late); !strings.Contains(a.Rollout.Ended(noon), "restored") || s.view(v).IsActive(noon) {
 		s.Errorf("in another epoch the machine has %+v", a)

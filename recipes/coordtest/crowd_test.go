@@ -17,6 +17,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/coordtest"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -206,7 +207,7 @@ func TestLockersWithOtherIdentitiesShareASession(t *testing.T) {
 		client := server.NewClient(t)
 		var places []recipes.Place
 		list := func(ctx context.Context, _ fence.Token) error {
-			kinds, err := recipes.ListKinds(ctx, client.Client, recipes.Kinds())
+			kinds, err := admin.ListKinds(ctx, client.Client, admin.Kinds())
 			for _, kind := range kinds {
 				for _, l := range kind.Listings {
 					places = append(places, l.Places...)

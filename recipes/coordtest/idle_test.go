@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/coordtest"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -92,7 +93,7 @@ func TestCallReplacesAnIdleSessionThatIsUnfit(t *testing.T) {
 			testenv.Must(t, errOf(c.Revoke(t.Context(), lease)))
 		},
 		"restored": func(t *testing.T, c *coordtest.Client, _ clientv3.LeaseID) {
-			testenv.Must(t, errOf(recipes.BumpEpoch(t.Context(), c.Client)))
+			testenv.Must(t, errOf(admin.BumpEpoch(t.Context(), c.Client)))
 		},
 		"nearly expired": func(_ *testing.T, c *coordtest.Client, _ clientv3.LeaseID) { partition(c, 7*time.Second) },
 		"expired":        func(_ *testing.T, c *coordtest.Client, _ clientv3.LeaseID) { partition(c, 9*time.Second) },
@@ -105,7 +106,7 @@ func TestCallReplacesAnIdleSessionThatIsUnfit(t *testing.T) {
 				err := call(t.Context(), recipes.Locker{Try: true}, client, func(ctx context.Context, token fence.Token) error {
 					runs++
 					left := recipes.HoldFromContext(ctx).Remaining()
-					epoch, _, err := recipes.ReadEpoch(ctx, client.Client)
+					epoch, _, err := admin.ReadEpoch(ctx, client.Client)
 					if left < defaultTTL/2 || token.Fields().Epoch != epoch {
 						t.Errorf("in epoch %d, the hold has the token %v and lasts %v", epoch, token, left)
 					}
@@ -138,7 +139,7 @@ func TestSessionWithLeftoversIsNotKept(t *testing.T) {
 	for name, litter := range map[string]func(*testing.T, *coordtest.Client){
 		"broken lock": func(t *testing.T, c *coordtest.Client) {
 			err := recipes.WithLock(t.Context(), c.Client, "x", func(ctx context.Context, token fence.Token) error {
-				return recipes.Break(t.Context(), c.Client, recipes.HoldFromContext(ctx).Key(), token.Revision(), recipes.Holder{})
+				return admin.Break(t.Context(), c.Client, recipes.HoldFromContext(ctx).Key(), token.Revision(), recipes.Holder{})
 			})
 			if !errors.Is(err, recipes.ErrLost) {
 				t.Errorf("the holder got %v", err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/coordtest"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -97,7 +98,7 @@ func TestLockerPassesItsOptionsToTheHold(t *testing.T) {
 			if hold.Token() != token || hold.Remaining() < 50*time.Second {
 				t.Errorf("the hold of %v has the token %v and lasts %v", token, hold.Token(), hold.Remaining())
 			}
-			kinds, err := recipes.ListKinds(ctx, client.Client, recipes.Kinds())
+			kinds, err := admin.ListKinds(ctx, client.Client, admin.Kinds())
 			for _, kind := range kinds {
 				for _, l := range kind.Listings {
 					if l.Name == "x" && l.Places[0].Holder.Reason == "why" {

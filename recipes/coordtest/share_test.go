@@ -20,6 +20,7 @@ import (
 
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/coordtest"
 	"github.com/coordd/coordd/recipes/fence"
 )
@@ -146,10 +147,10 @@ func (m *team) checkEven(workers int) {
 // places returns the holder and the waiters of a lock, as coordctl locks lists them.
 func (m *team) places(lock string) []recipes.Place {
 	m.Helper()
-	all, err := recipes.ListLocks(m.Context(), m.admin.Client)
+	all, err := admin.ListKinds(m.Context(), m.admin.Client, []recipes.Kind{admin.Locks})
 	testenv.Must(m, err)
-	if i := slices.IndexFunc(all, func(l recipes.Listing) bool { return l.Name == lock }); i >= 0 {
-		return all[i].Places
+	if i := slices.IndexFunc(all[0].Listings, func(l admin.Listing) bool { return l.Name == lock }); i >= 0 {
+		return all[0].Listings[i].Places
 	}
 	return nil
 }
@@ -168,7 +169,7 @@ func (m *team) checkPlaces(lock, want string) {
 func (m *team) breakHolder(lock string) {
 	m.Helper()
 	holder := m.places(lock)[0]
-	testenv.Must(m, recipes.Break(m.Context(), m.admin.Client, holder.Key, holder.Revision, recipes.Holder{}))
+	testenv.Must(m, admin.Break(m.Context(), m.admin.Client, holder.Key, holder.Revision, recipes.Holder{}))
 }
 
 // ignoreContext is work that goes on to the end of the test.
@@ -331,7 +332,7 @@ func TestNoShardStaysWithoutAnOwner(t *testing.T) {
 	for name, fault := range map[string]func(*team){
 		"broken shard":        func(m *team) { m.breakHolder("mail/3") },
 		"broken registration": func(m *team) { m.breakHolder("mail/workers") },
-		"new epoch":           func(m *team) { testenv.Must(m, errOf(recipes.BumpEpoch(m.Context(), m.admin.Client))) },
+		"new epoch":           func(m *team) { testenv.Must(m, errOf(admin.BumpEpoch(m.Context(), m.admin.Client))) },
 		"outage": func(m *team) {
 			m.server.Pause()
 			time.Sleep(time.Minute)

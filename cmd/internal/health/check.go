@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // DefaultTimeout lets a program answer within three seconds.
@@ -59,7 +60,7 @@ type facts struct {
 	secrets  fact[*secrets.Report] // without its machines
 	locks    fact[lockFacts]
 	jobs     fact[visible[recipes.Job]]
-	services fact[visible[recipes.Service]]
+	services fact[visible[services.Service]]
 	fleet    fact[*overview.Overview]
 	claims   fact[[]slots.MemberClaim]
 	limits   []*coordv1.Folder // nil unless the user may read all keys
@@ -112,7 +113,7 @@ func (f *facts) read(ctx context.Context, routes []*route, locksmithPrefix strin
 	reading.Go(func() { f.limits = readLimits(ctx, member) })
 	reading.Go(func() { f.locks = factOf(readLocks(ctx, member)) })
 	reading.Go(func() { f.jobs = factOf(readVisible(ctx, c, recipes.DefaultLockPrefix, recipes.ListJobs)) })
-	reading.Go(func() { f.services = factOf(readVisible(ctx, c, recipes.DefaultElectionPrefix, recipes.ListServices)) })
+	reading.Go(func() { f.services = factOf(readVisible(ctx, c, recipes.DefaultElectionPrefix, services.List)) })
 	reading.Go(func() { f.fleet = factOf(overview.Read(ctx, c, locksmithPrefix, time.Now())) })
 	reading.Go(func() { f.claims = factOf(readClaims(ctx, c, locksmithPrefix)) })
 	reading.Wait()

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 var now = time.Date(2026, 3, 1, 12, 0, 30, 0, time.UTC)
@@ -46,9 +47,9 @@ func healthy() *facts {
 		Name: "report", Schedule: "daily", Next: now.Add(-jobMaxDelay),
 		Runs: []recipes.JobRun{{Host: "web-1", Result: recipes.RunSucceeded}, {Host: "web-2", Result: recipes.RunFailed}},
 	}}
-	f.services.value.items = []recipes.Service{{
+	f.services.value.items = []services.Service{{
 		Name: "scheduler", Leader: &recipes.Place{Lease: 1},
-		Candidates: []recipes.ServiceCandidate{{Host: "web-1", IsReady: true, Lease: 1}, {Host: "web-2", IsReady: true, Lease: 2}},
+		Candidates: []services.Candidate{{Host: "web-1", IsReady: true, Lease: 1}, {Host: "web-2", IsReady: true, Lease: 2}},
 	}}
 	f.fleet.value = &overview.Overview{Groups: 1, Machines: 9, Down: 1, Waiting: 8, Rollouts: []overview.Rollout{{ID: "r1", State: "running"}}}
 	return f
@@ -174,7 +175,7 @@ var troubles = []struct {
 		f.services.value.items[0].Candidates[1].Report.IsMasked = true
 	}, "systemctl unmask lock-leader@scheduler"},
 	{ServiceCleanupFailed, func(f *facts) {
-		f.services.value.items[0].Candidates[1].Report = recipes.ServiceReport{Unit: "cron.service", FailedCleanup: "busy"}
+		f.services.value.items[0].Candidates[1].Report = services.Report{Unit: "cron.service", FailedCleanup: "busy"}
 	}, "rm /run/lock-leader/cron.cleanup-failed"},
 	{ServiceNotConfined, func(f *facts) {
 		f.services.value.items[0].Candidates[0].Report.Hazard = "shared"

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -146,7 +147,7 @@ func (l *lockFacts) addListing(listing *coordv1.Listing) {
 }
 
 func (l *lockFacts) readKeys(ctx context.Context, c *clientv3.Client) error {
-	all, err := recipes.ListKinds(ctx, c, recipes.Kinds())
+	all, err := admin.ListKinds(ctx, c, admin.Kinds())
 	for _, of := range all {
 		if of.Kind.Prefix == recipes.DefaultQueuePrefix {
 			continue

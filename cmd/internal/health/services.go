@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/input"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 func judgeServices(f *facts, found *findings) (State, string) {
@@ -34,7 +34,7 @@ func judgeServices(f *facts, found *findings) (State, string) {
 }
 
 // addService adds a service that runs nowhere, or that no machine could take over.
-func addService(s recipes.Service, found *findings) {
+func addService(s services.Service, found *findings) {
 	var reasons, broken, idle, masked []string // the last three are hosts
 	standbys := 0
 	holder := ""
@@ -96,7 +96,7 @@ func addService(s recipes.Service, found *findings) {
 }
 
 // addServiceReports adds what the candidates have found on their machines. Machines that report the same share one problem.
-func addServiceReports(s recipes.Service, found *findings) {
+func addServiceReports(s services.Service, found *findings) {
 	type finding struct {
 		code            Code
 		cause, instance string
@@ -142,6 +142,6 @@ func addServiceReports(s recipes.Service, found *findings) {
 }
 
 // instanceOf returns the instance of lock-leader@ on a machine. A candidate without a report does not name its unit.
-func instanceOf(s recipes.Service, c recipes.ServiceCandidate) string {
+func instanceOf(s services.Service, c services.Candidate) string {
 	return strings.TrimSuffix(cmp.Or(c.Report.Unit, s.Name), ".service")
 }

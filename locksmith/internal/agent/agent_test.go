@@ -34,7 +34,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/window"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // simulated is a simulated machine. It calls did, if that is set, after each call that
@@ -358,7 +358,7 @@ func createEpoch() error {
 		return err
 	}
 	defer client.Close()
-	_, err = recipes.BumpEpoch(context.Background(), client)
+	_, err = admin.BumpEpoch(context.Background(), client)
 	return err
 }
 

@@ -6,11 +6,11 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/service/leader"
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // Services writes the leader and the candidates of each service.
-func Services(w io.Writer, all []recipes.Service) {
+func Services(w io.Writer, all []services.Service) {
 	if len(all) == 0 {
 		fmt.Fprintln(w, "There are no services. To run one on exactly one machine, run on each: systemctl enable --now lock-leader@UNIT")
 	}

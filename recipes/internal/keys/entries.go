@@ -115,6 +115,18 @@ func LockQueue(path, dir string) PrefixQueue {
 	return PrefixQueue(path + QueueDir)
 }
 
+// LockQueueOf is LockQueue for the key of a lock's entry. For any other key it returns "".
+func LockQueueOf(key string) PrefixQueue {
+	path, dir, _, ok := Split(key)
+	if !ok || !IsLockDir(dir) {
+		return ""
+	}
+	return LockQueue(path, dir)
+}
+
+// IsLockDir reports whether a directory of entries is a lock's.
+func IsLockDir(dir string) bool { return dir == WritersDir || dir == ReadersDir }
+
 // Contains reports whether a key is in the queue.
 func (q PrefixQueue) Contains(kv *mvccpb.KeyValue) bool {
 	return strings.HasPrefix(string(kv.Key), string(q))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // operator is the name of the client that takes things away from programs.
@@ -43,7 +44,7 @@ func (w *world) operate(ctx context.Context, d random) {
 
 func (w *world) breakPlace(key keyID) {
 	err := w.tryOnce(func(ctx context.Context) error {
-		return recipes.Break(ctx, w.operator, key.name, key.created, recipes.Holder{Identity: operator})
+		return admin.Break(ctx, w.operator, key.name, key.created, recipes.Holder{Identity: operator})
 	})
 	w.checkBreak(key, err)
 }

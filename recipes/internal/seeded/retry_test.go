@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // TestTriesLeaveAFrozenMember has two sessions on one client. On etcd, their renewals send two reads between two tries of
@@ -79,7 +80,7 @@ func TestShortProgramsLeaveASilentMember(t *testing.T) {
 
 func runShortProgram(ctx context.Context, client *clientv3.Client, name string) error {
 	var s *recipes.Session
-	var locks []recipes.Listing
+	var locks []admin.Listing
 	const prefix = "/short"
 	for _, step := range []func(context.Context) error{
 		func(ctx context.Context) (err error) {
@@ -92,7 +93,7 @@ func runShortProgram(ctx context.Context, client *clientv3.Client, name string) 
 		},
 		func(ctx context.Context) error { return recipes.NewBarrier(s, name, nil).Hold(ctx) },
 		func(ctx context.Context) (err error) {
-			if locks, err = recipes.List(ctx, client, prefix); err == nil && (len(locks) != 1 || len(locks[0].Places) != 1) {
+			if locks, err = admin.List(ctx, client, prefix); err == nil && (len(locks) != 1 || len(locks[0].Places) != 1) {
 				return fmt.Errorf("while %s is held, the locks are %+v", name, locks)
 			}
 			return err

@@ -2,9 +2,11 @@ package txn
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/internal/hedging"
@@ -48,4 +50,26 @@ func HedgeRead[T any](ctx context.Context, h *Reads, read func(context.Context) 
 		}
 		return answer, err
 	})
+}
+
+// MaxOps bounds our transactions. It is below the 128 operations that a store accepts in a transaction by default.
+const MaxOps = 100
+
+// ReadKeys returns those of the keys that exist at a revision, in the same order. The revision 0 means now.
+func ReadKeys(ctx context.Context, read Reader, keys []string, at int64) (found []*mvccpb.KeyValue, err error) {
+	for some := range slices.Chunk(keys, MaxOps) {
+		var gets []clientv3.Op
+		for _, key := range some {
+			gets = append(gets, clientv3.OpGet(key, clientv3.WithRev(at)))
+		}
+
+		resp, err := read(ctx, gets...)
+		if err != nil {
+			return nil, err
+		}
+		for _, answer := range resp.Responses {
+			found = append(found, answer.GetResponseRange().GetKvs()...)
+		}
+	}
+	return found, nil
 }

@@ -36,9 +36,6 @@ func When(condition clientv3.Cmp, ops ...clientv3.Op) Txn {
 	return Txn{If: []clientv3.Cmp{condition}, Then: ops}
 }
 
-// MaxReads is how many reads go into one transaction. By default a store accepts 128 operations.
-const MaxReads = 100
-
 // Exists compares that a key exists.
 func Exists(key string) clientv3.Cmp { return clientv3.Compare(clientv3.CreateRevision(key), ">", 0) }
 

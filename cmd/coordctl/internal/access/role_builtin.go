@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/reserved"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // These begin the names of the roles for --prefix and --lock-prefix.
@@ -102,7 +102,7 @@ func PrefixRole(prefix string) Role {
 // LockPrefixRole permits the recipes whose names have a prefix. The start slots belong to the machines, whatever the prefix.
 func LockPrefixRole(prefix string) Role {
 	permissions := []permit{readEpoch}
-	for _, keys := range recipes.KeyPrefixes(prefix) {
+	for _, keys := range admin.KeyPrefixes(prefix) {
 		if strings.HasPrefix(reserved.StartSlots, keys) {
 			permissions = append(permissions, permitAllBut(keys, permitPrefix(authpb.Permission_READ, reserved.StartSlots))...)
 		} else {

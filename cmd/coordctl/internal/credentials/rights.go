@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/setting"
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -143,7 +144,7 @@ func prefixesWithoutLocks(roles []access.Role) (prefixes []string) {
 	for _, o := range roles {
 		prefix, isPrefix := strings.CutPrefix(o.Name, access.RolePrefix)
 		hasLocks := func(o access.Role) bool {
-			return o.Name == auth.Root || slices.ContainsFunc(recipes.KeyPrefixes(prefix), o.Has)
+			return o.Name == auth.Root || slices.ContainsFunc(admin.KeyPrefixes(prefix), o.Has)
 		}
 		if isPrefix && !slices.ContainsFunc(roles, hasLocks) {
 			prefixes = append(prefixes, prefix)

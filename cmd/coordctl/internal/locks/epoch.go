@@ -4,6 +4,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 var epochCommand = cli.Command{
@@ -19,7 +20,7 @@ before clients connect again.`,
 	Formats: output.PlainFormats,
 	Needs:   func(r cli.Request) string { return r.KeyAdvice(recipes.EpochKey, cli.Read) },
 	Ask: func(r cli.Request) (output.Result, error) {
-		epoch, _, err := recipes.ReadEpoch(r.Ctx, r)
+		epoch, _, err := admin.ReadEpoch(r.Ctx, r)
 		return output.Number("Epoch", epoch), err
 	},
 	Sub: []cli.Command{{
@@ -32,7 +33,7 @@ before clients connect again.`,
 		Formats: output.PlainFormats,
 		Needs:   cli.NeedsRoot,
 		Ask: func(r cli.Request) (output.Result, error) {
-			epoch, err := recipes.BumpEpoch(r.Ctx, r)
+			epoch, err := admin.BumpEpoch(r.Ctx, r)
 			return output.Number("Epoch", epoch), err
 		},
 	}},

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -71,7 +72,7 @@ afterwards runs it, also for a due time for which it has run before. coordctl re
 	Formats: output.RecordFormats,
 	Args:    oneJob,
 	Ask: func(r cli.Request) (output.Result, error) {
-		err := recipes.ForgetJob(r.Ctx, r.Client, r.Arg(0))
+		err := admin.ForgetJob(r.Ctx, r.Client, r.Arg(0))
 		return output.Result{JSON: map[string]string{"forgotten": r.Arg(0)}, Text: func(t *output.Text) { t.Linef("Forgot the job %s", r.Arg(0)) }}, jobError(r, err)
 	},
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -48,8 +49,8 @@ type changedRun struct {
 
 func retryJob(r cli.Request) (output.Result, error) {
 	name := r.Arg(0)
-	due, err := recipes.RetryJob(r.Ctx, r.Client, name)
-	if errors.Is(err, recipes.ErrNoRun) {
+	due, err := admin.RetryJob(r.Ctx, r.Client, name)
+	if errors.Is(err, admin.ErrNoRun) {
 		return output.Result{}, exit.WithAdvice(fmt.Errorf("the job %q has no failed or cancelled run to repeat", name),
 			"to run it once more, start its service, or use `coordctl run` without --schedule")
 	}
@@ -71,8 +72,8 @@ func cancelJob(r cli.Request) (output.Result, error) {
 	if err != nil {
 		return output.Result{}, jobError(r, err)
 	}
-	run, err := recipes.CancelJob(r.Ctx, session, name)
-	if errors.Is(err, recipes.ErrNoRun) {
+	run, err := admin.CancelJob(r.Ctx, session, name)
+	if errors.Is(err, admin.ErrNoRun) {
 		return output.Result{}, exit.WithAdvice(fmt.Errorf("the job %q is neither running nor due", name),
 			fmt.Sprintf("`coordctl jobs %s` shows its runs", input.ShellWord(name)))
 	}

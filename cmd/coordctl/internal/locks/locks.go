@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -31,7 +32,7 @@ type contenderQuery struct {
 }
 
 func locksCommand(f *pflag.FlagSet) cli.Command {
-	q := bindContenderQuery(f, append(recipes.Kinds(), barrierKind, doubleBarrierKind, latchKind))
+	q := bindContenderQuery(f, append(admin.Kinds(), admin.Barriers, admin.DoubleBarriers, admin.Latches))
 	watch := f.Bool("watch", false, "show the list again after each change, until interrupted")
 	return cli.Command{
 		Use:   "locks [NAME...]",
@@ -90,7 +91,7 @@ With --watch -w json, each list is one line.`,
 
 // queryOfKind selects one of the kinds that have holders, or all of them for "".
 func queryOfKind(kind string) *contenderQuery {
-	return &contenderQuery{known: recipes.Kinds(), kind: kind}
+	return &contenderQuery{known: admin.Kinds(), kind: kind}
 }
 
 func bindContenderQuery(f *pflag.FlagSet, known []recipes.Kind) *contenderQuery {
@@ -134,7 +135,7 @@ func (q *contenderQuery) kinds() (kinds []recipes.Kind) {
 // list reads the places of these names; none: of all. It omits kinds that the user may not read, unless --kind selects one.
 func (q *contenderQuery) list(r cli.Request, names []string) (listings, error) {
 	defer r.Within(r.CommandTimeout)()
-	all, err := recipes.ListNames(r.Ctx, r.Client, q.kinds(), names)
+	all, err := admin.ListNames(r.Ctx, r.Client, q.kinds(), names)
 	found := listings{Listings: []listing{}, now: time.Now(), readable: all}
 	if err != nil {
 		return found, clientv3.ContextError(r.Ctx, err)
@@ -143,11 +144,11 @@ func (q *contenderQuery) list(r cli.Request, names []string) (listings, error) {
 	for _, of := range all {
 		for _, l := range of.Listings {
 			switch of.Kind.Name {
-			case barrierKind.Name:
+			case admin.Barriers.Name:
 				found.Barriers = append(found.Barriers, closedBarrierOf(l))
-			case doubleBarrierKind.Name:
+			case admin.DoubleBarriers.Name:
 				found.Rounds = append(found.Rounds, roundOf(l))
-			case latchKind.Name:
+			case admin.Latches.Name:
 				if latch := latchOf(l); latch.Missing > 0 || len(names) > 0 || q.kind != "" {
 					found.Latches = append(found.Latches, latch)
 				}
@@ -171,7 +172,7 @@ func (q *contenderQuery) listToShow(r cli.Request) (listings, error) {
 	found.resolveUnknown(r)
 
 	// The format fields has no summaries, because scripts take each of its names for a lock.
-	if slices.Contains(q.kinds(), lockKind) && r.Format != "fields" {
+	if slices.Contains(q.kinds(), admin.Locks) && r.Format != "fields" {
 		found.Shares, err = readShares(r, found.Listings)
 	}
 	return found, err
@@ -201,10 +202,10 @@ func (q *contenderQuery) show(r cli.Request) error {
 // checkReadable fails if the user may not read one of the names or keys. Otherwise it would seem that nobody holds it.
 func (l listings) checkReadable(targets []string) error {
 	for _, target := range targets {
-		covers := func(of recipes.KindListing) bool {
+		covers := func(of admin.KindListing) bool {
 			return of.Covers(target) ||
 				slices.ContainsFunc(of.Prefixes, func(prefix string) bool { return strings.HasPrefix(target, prefix) }) ||
-				slices.ContainsFunc(of.Listings, func(l recipes.Listing) bool { return l.Name == target }) // in etcd's layout
+				slices.ContainsFunc(of.Listings, func(l admin.Listing) bool { return l.Name == target }) // in etcd's layout
 		}
 		if !slices.ContainsFunc(l.readable, covers) {
 			return fmt.Errorf("list the holders of %q: %w", target, rpctypes.ErrPermissionDenied)
@@ -268,7 +269,7 @@ func (q *contenderQuery) watch(r cli.Request) error {
 }
 
 // watchKinds returns a channel that has a value after each change of these kinds, and once the watches have begun.
-func watchKinds(ctx context.Context, c *clientv3.Client, kinds []recipes.KindListing) chan struct{} {
+func watchKinds(ctx context.Context, c *clientv3.Client, kinds []admin.KindListing) chan struct{} {
 	var prefixes []string
 	for _, k := range kinds {
 		prefixes = append(prefixes, k.Prefixes...)

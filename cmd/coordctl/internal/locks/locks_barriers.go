@@ -9,13 +9,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/recipes"
-)
-
-// The kinds that recipes.ListNames knows besides those of recipes.Kinds.
-var (
-	barrierKind       = recipes.Kind{Name: "barrier", Prefix: recipes.DefaultBarrierPrefix}
-	doubleBarrierKind = recipes.Kind{Name: "double-barrier", Prefix: recipes.DefaultDoubleBarrierPrefix}
-	latchKind         = recipes.Kind{Name: "latch", Prefix: recipes.DefaultLatchPrefix}
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // barriers is what coordctl locks shows besides holders and waiters. It has its own fields in JSON and its own words for
@@ -56,11 +50,11 @@ type latch struct {
 	Done    []string `json:"done"`
 }
 
-func closedBarrierOf(l recipes.Listing) closedBarrier {
+func closedBarrierOf(l admin.Listing) closedBarrier {
 	return closedBarrier{Name: l.Name, ClosedBy: l.Places[0].Holder}
 }
 
-func roundOf(l recipes.Listing) round {
+func roundOf(l admin.Listing) round {
 	r := round{Name: l.Name, Open: l.Limit == nil}
 	if !r.Open {
 		r.Needs = *l.Limit
@@ -71,7 +65,7 @@ func roundOf(l recipes.Listing) round {
 	return r
 }
 
-func latchOf(l recipes.Listing) latch {
+func latchOf(l admin.Listing) latch {
 	done := []string{}
 	for _, p := range l.Places {
 		done = append(done, p.Value)
@@ -90,8 +84,8 @@ func (b barriers) hasBarrierOrLatch(name string) bool {
 
 func (b barriers) write(t *output.Text, now time.Time) {
 	for _, closed := range b.Barriers {
-		writeHeading(t, barrierKind, closed.Name, "")
-		party{"closed", closed.ClosedBy}.write(t, barrierKind, closed.Name, "", now)
+		writeHeading(t, admin.Barriers, closed.Name, "")
+		party{"closed", closed.ClosedBy}.write(t, admin.Barriers, closed.Name, "", now)
 	}
 	for _, r := range b.Rounds {
 		r.write(t, now)
@@ -111,15 +105,15 @@ func writeHeading(t *output.Text, kind recipes.Kind, name, summary string) {
 func (r round) write(t *output.Text, now time.Time) {
 	needs := ""
 	if r.Open {
-		writeHeading(t, doubleBarrierKind, r.Name, fmt.Sprintf(", open, %d still in the round", len(r.Parties)))
+		writeHeading(t, admin.DoubleBarriers, r.Name, fmt.Sprintf(", open, %d still in the round", len(r.Parties)))
 	} else {
 		needs = fmt.Sprint(r.Needs)
-		writeHeading(t, doubleBarrierKind, r.Name, fmt.Sprintf(", %d of %d entered", len(r.Parties), r.Needs))
+		writeHeading(t, admin.DoubleBarriers, r.Name, fmt.Sprintf(", %d of %d entered", len(r.Parties), r.Needs))
 		t.Field("Limit", r.Needs)
 	}
 
 	for _, p := range r.Parties {
-		p.write(t, doubleBarrierKind, r.Name, needs, now)
+		p.write(t, admin.DoubleBarriers, r.Name, needs, now)
 	}
 	if slices.ContainsFunc(r.Parties, func(p party) bool { return p.State == unconfirmed }) {
 		t.Linef("  Hint: a party that stays unconfirmed has crashed or is frozen; the round breaks when its TTL ends")
@@ -145,7 +139,7 @@ func (l latch) write(t *output.Text) {
 	if l.Missing > 0 {
 		state = fmt.Sprintf("%d missing", l.Missing)
 	}
-	writeHeading(t, latchKind, l.Name, fmt.Sprintf(", %d of %d done, %s", l.Count-l.Missing, l.Count, state))
+	writeHeading(t, admin.Latches, l.Name, fmt.Sprintf(", %d of %d done, %s", l.Count-l.Missing, l.Count, state))
 	t.Field("Limit", l.Count)
 	t.Field("Missing", l.Missing)
 	t.Names("Done", l.Done)
@@ -162,5 +156,5 @@ func (l latch) write(t *output.Text) {
 		done = "done: " + strings.Join(shown, ", ")
 		t.Linef("  %s", done)
 	}
-	t.Row(latchKind.Name, t.Cell([]byte(l.Name)), fmt.Sprint(l.Count), state, "", "", done)
+	t.Row(admin.Latches.Name, t.Cell([]byte(l.Name)), fmt.Sprint(l.Count), state, "", "", done)
 }

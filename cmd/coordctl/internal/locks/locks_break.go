@@ -22,6 +22,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/logging"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // What the output says of the places that an action has changed.
@@ -95,7 +96,7 @@ type action struct {
 type contenderOperation = func(s *recipes.Session, ctx context.Context, p recipes.Place, reason string) error
 
 func newAction(f *pflag.FlagSet, verb string, do contenderOperation, states ...recipes.State) *action {
-	a := &action{contenderQuery: bindContenderQuery(f, recipes.Kinds()), verb: verb, do: do, states: states}
+	a := &action{contenderQuery: bindContenderQuery(f, admin.Kinds()), verb: verb, do: do, states: states}
 	f.StringVar(&a.reason, "reason", "", "reason that the holder sees")
 	return a
 }

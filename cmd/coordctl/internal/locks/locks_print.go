@@ -8,13 +8,14 @@ import (
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/human"
 )
 
 // listing holds the places below one name of a kind.
 type listing struct {
 	Kind string `json:"kind"`
-	recipes.Listing
+	admin.Listing
 }
 
 // listings are the holders and waiters at a time of the local clock.
@@ -23,7 +24,7 @@ type listings struct {
 	barriers
 	Shares   shares `json:"shares,omitempty"`
 	now      time.Time
-	readable []recipes.KindListing // all that the user may read
+	readable []admin.KindListing // all that the user may read
 }
 
 // result has one line per name in simple output, and below it one line per holder or waiter.

@@ -13,9 +13,8 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
-
-var lockKind = recipes.Kind{Name: "lock", Prefix: recipes.DefaultLockPrefix}
 
 // shares are the summaries of the names that workers of recipes.Share have divided. Like barriers, they have their own field in
 // JSON and their own words for states, so that a script that counts holders counts each shard once.
@@ -28,7 +27,7 @@ func readShares(r cli.Request, listed []listing) (found shares, err error) {
 
 	names := slices.Clone(r.Args)
 	for _, l := range listed {
-		if name, ok := strings.CutSuffix(l.Name, "/workers"); ok && l.Kind == lockKind.Name && len(r.Args) == 0 {
+		if name, ok := strings.CutSuffix(l.Name, "/workers"); ok && l.Kind == admin.Locks.Name && len(r.Args) == 0 {
 			names = append(names, name)
 		}
 	}

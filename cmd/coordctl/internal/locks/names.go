@@ -3,12 +3,13 @@ package locks
 import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // nameBelow is a name that has keys below a prefix of recipes.
 func nameBelow(prefix string) cli.Name {
 	return cli.Name{Suggest: func(r cli.Request, _ string) (names []string, err error) {
-		found, err := recipes.List(r.Ctx, r.Client, prefix)
+		found, err := admin.List(r.Ctx, r.Client, prefix)
 		for _, l := range found {
 			names = append(names, l.Name)
 		}

@@ -9,12 +9,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
-)
-
-var (
-	lockKind      = recipes.Kind{Name: "lock", Prefix: recipes.DefaultLockPrefix}
-	semaphoreKind = recipes.Kind{Name: "semaphore", Prefix: recipes.DefaultSemaphorePrefix}
-	electionKind  = recipes.Kind{Name: "election", Prefix: recipes.DefaultElectionPrefix}
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // maxSlotTokens bounds the tokens that are sent for one semaphore hold.
@@ -55,9 +50,9 @@ func (c *contender) check() error {
 // acquire begins or continues the attempt.
 func (c *contender) acquire(ctx context.Context, session *recipes.Session) (*recipes.Hold, error) {
 	switch c.kind {
-	case lockKind:
+	case admin.Locks:
 		return c.lock(ctx, session)
-	case semaphoreKind:
+	case admin.Semaphores:
 		semaphore := recipes.NewSemaphore(session, c.name, &recipes.SemaphoreOptions{Reason: c.reason, Attempt: c.attempt, Limit: c.limit})
 		if c.try {
 			return semaphore.TryAcquire(ctx, cmp.Or(c.weight, 1))

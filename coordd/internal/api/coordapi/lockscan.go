@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/lease"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 const (
@@ -62,11 +63,11 @@ func (s *service) scanLocks(ctx context.Context, visit lockVisitor) (shared []st
 	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxLockScanBytes, errScanTooLarge)})
 	defer client.Close()
 	for names := range slices.Chunk(scan.notSimple, namesPerList) {
-		if err := scan.list(ctx, client, lockKind, names); err != nil {
+		if err := scan.list(ctx, client, admin.Locks, names); err != nil {
 			return nil, fmt.Errorf("list locks: %w", err)
 		}
 	}
-	if err := scan.list(ctx, client, semaphoreKind, nil); err != nil {
+	if err := scan.list(ctx, client, admin.Semaphores, nil); err != nil {
 		return nil, fmt.Errorf("list semaphores: %w", err)
 	}
 
@@ -168,7 +169,7 @@ func (s *lockScan) etcdLayout(ctx context.Context) error {
 // isEtcdLockKey reports whether a key of a lease has the form <name>/<lease> or <name>/<lease>-<attempt>.
 func isEtcdLockKey(key string, id lease.ID) bool {
 	digits, _, _ := strings.Cut(key[strings.LastIndexByte(key, '/')+1:], "-")
-	return digits == strconv.FormatInt(int64(id), 16) && len(recipes.EtcdLockKeys(key)) > 1
+	return digits == strconv.FormatInt(int64(id), 16) && len(admin.EtcdLockKeys(key)) > 1
 }
 
 // etcdQueue counts the keys below <name>/, and reads the first one.
@@ -183,7 +184,7 @@ func (s *lockScan) visitHolder(kv *mvccpb.KeyValue) {
 
 // list visits some names of a kind as package recipes lists them. No names means all.
 func (s *lockScan) list(ctx context.Context, client *clientv3.Client, kind recipes.Kind, names []string) error {
-	kinds, err := recipes.ListNames(ctx, client, []recipes.Kind{kind}, names)
+	kinds, err := admin.ListNames(ctx, client, []recipes.Kind{kind}, names)
 	if err != nil {
 		return err
 	}
@@ -192,7 +193,7 @@ func (s *lockScan) list(ctx context.Context, client *clientv3.Client, kind recip
 		if len(l.Places) == 0 {
 			continue
 		}
-		if kind == lockKind {
+		if kind == admin.Locks {
 			_, err := recipes.ReadJob(ctx, client, l.Name)
 			if err == nil {
 				continue
@@ -201,7 +202,7 @@ func (s *lockScan) list(ctx context.Context, client *clientv3.Client, kind recip
 				return err
 			}
 		}
-		s.visit(l.Places, kind == lockKind && s.isShard(l.Name))
+		s.visit(l.Places, kind == admin.Locks && s.isShard(l.Name))
 	}
 	return nil
 }

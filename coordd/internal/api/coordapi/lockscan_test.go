@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // outline describes the places of a lock by what the sampler reads of them.
@@ -70,9 +71,9 @@ func TestScanAgreesWithTheListOfLocks(t *testing.T) {
 
 		want := map[string]int{}
 		jobs := must.Get(recipes.ListJobs(ctx, r.Client))
-		for _, of := range must.Get(recipes.ListKinds(ctx, r.Client, []recipes.Kind{lockKind, semaphoreKind})) {
+		for _, of := range must.Get(admin.ListKinds(ctx, r.Client, []recipes.Kind{admin.Locks, admin.Semaphores})) {
 			for _, l := range of.Listings {
-				isJob := of.Kind == lockKind && slices.ContainsFunc(jobs, func(j recipes.Job) bool { return j.Name == l.Name })
+				isJob := of.Kind == admin.Locks && slices.ContainsFunc(jobs, func(j recipes.Job) bool { return j.Name == l.Name })
 				if len(l.Places) > 0 && !isJob {
 					want[outline(l.Places)]++
 				}

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 func TestPlainLockOutlivesTheDataBelowItsName(t *testing.T) {
@@ -46,9 +47,9 @@ func TestPlainCallsRemoveALeftoverMirror(t *testing.T) {
 	holder := r.open(t, t.Context(), 600)
 	grant := holder.granted(1, lock)
 	holder.waits(2, lock)
-	locks, err := recipes.ListLocks(t.Context(), r.Client)
+	locks, err := admin.ListKinds(t.Context(), r.Client, []recipes.Kind{admin.Locks})
 	testenv.Must(t, err)
-	for _, place := range locks[0].Places {
+	for _, place := range locks[0].Listings[0].Places {
 		_, err := r.Client.Delete(t.Context(), place.Key, clientv3.WithPrefix())
 		testenv.Must(t, err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -37,7 +37,7 @@ func (s *placesServer) Break(ctx context.Context, r *coordv1.BreakRequest) (*coo
 	}
 	client, _ := s.etcd.ClientFor(ctx)
 	defer client.Close()
-	return &coordv1.BreakResponse{}, recipes.Break(ctx, client, string(r.GetKey()), r.GetCreateRevision(), by)
+	return &coordv1.BreakResponse{}, admin.Break(ctx, client, string(r.GetKey()), r.GetCreateRevision(), by)
 }
 
 func (s *placesServer) Observe(r *coordv1.ObservePlacesRequest, stream grpc.ServerStreamingServer[coordv1.ObservePlacesResponse]) error {

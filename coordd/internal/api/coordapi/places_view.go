@@ -25,6 +25,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 const (
@@ -78,17 +79,17 @@ func (s *service) readAll(ctx context.Context) (contenderView, error) {
 	client := s.storeClient(ctx, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxViewBytes, errTooManyContenders)})
 	defer client.Close()
 	view := contenderView{revision: s.Store.Revision(), listings: map[string]*coordv1.Listing{}}
-	epoch, _, err := recipes.ReadEpoch(ctx, client)
+	epoch, _, err := admin.ReadEpoch(ctx, client)
 	if err != nil {
 		return view, err
 	}
-	kinds, err := recipes.ListKinds(ctx, client, append(recipes.Kinds(), barrierKind, doubleBarrierKind))
+	kinds, err := admin.ListKinds(ctx, client, append(admin.Kinds(), admin.Barriers, admin.DoubleBarriers))
 	if err != nil {
 		return view, err
 	}
 
 	// Latches remain until somebody deletes them. They come last, so that forgotten ones cannot hide the locks.
-	latches, err := recipes.ListKinds(ctx, client, []recipes.Kind{latchKind})
+	latches, err := admin.ListKinds(ctx, client, []recipes.Kind{admin.Latches})
 	if err != nil && !errors.Is(err, errTooManyContenders) {
 		return view, err
 	}
@@ -102,16 +103,9 @@ func (s *service) readAll(ctx context.Context) (contenderView, error) {
 		}
 	}
 
-	locks := kinds[slices.IndexFunc(kinds, func(of recipes.KindListing) bool { return of.Kind == lockKind })]
+	locks := kinds[slices.IndexFunc(kinds, func(of admin.KindListing) bool { return of.Kind == admin.Locks })]
 	return view, addShares(ctx, client, locks.Listings, view)
 }
-
-// The kinds that recipes.ListKinds knows besides those of recipes.Kinds.
-var (
-	barrierKind       = recipes.Kind{Name: "barrier", Prefix: recipes.DefaultBarrierPrefix}
-	doubleBarrierKind = recipes.Kind{Name: "double-barrier", Prefix: recipes.DefaultDoubleBarrierPrefix}
-	latchKind         = recipes.Kind{Name: "latch", Prefix: recipes.DefaultLatchPrefix}
-)
 
 var kinds = map[string]coordv1.Kind{
 	"lock": coordv1.Kind_KIND_LOCK, "semaphore": coordv1.Kind_KIND_SEMAPHORE, "election": coordv1.Kind_KIND_ELECTION,
@@ -119,14 +113,14 @@ var kinds = map[string]coordv1.Kind{
 	"double-barrier": coordv1.Kind_KIND_DOUBLE_BARRIER, "latch": coordv1.Kind_KIND_LATCH,
 }
 
-func (s *service) listing(kind recipes.Kind, l recipes.Listing, epoch uint64) *coordv1.Listing {
+func (s *service) listing(kind recipes.Kind, l admin.Listing, epoch uint64) *coordv1.Listing {
 	shown := &coordv1.Listing{
 		Kind: kinds[kind.Name], Name: shownName(l.Name), Limit: l.Limit, PlaceCount: int64(len(l.Places)), Path: []byte(cmp.Or(l.Path, l.Name)),
 	}
 	for _, p := range l.Places[:min(len(l.Places), maxShownContenders)] {
 		p.Value = p.Value[:min(len(p.Value), maxShownBytes)]
 		place := s.place(p, epoch)
-		if kind == barrierKind || kind == latchKind {
+		if kind == admin.Barriers || kind == admin.Latches {
 			place.Attempt = "" // it has none
 		}
 		shown.Places = append(shown.Places, place)
@@ -172,7 +166,7 @@ func (s *service) list(ctx context.Context, name string, places func(context.Con
 	return response, s.withSession(ctx, name, func(ctx context.Context, session *recipes.Session) error {
 		client, _ := s.etcd.ClientFor(ctx)
 		defer client.Close()
-		epoch, _, err := recipes.ReadEpoch(ctx, client)
+		epoch, _, err := admin.ReadEpoch(ctx, client)
 		if err != nil {
 			return err
 		}

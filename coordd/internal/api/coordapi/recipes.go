@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/fence"
 )
 
@@ -26,7 +27,7 @@ type locksServer struct {
 }
 
 func (s *locksServer) Acquire(r *coordv1.LockRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
-	return s.hold(stream, r, &contender{kind: lockKind, try: r.GetTry(), shared: r.GetShared()})
+	return s.hold(stream, r, &contender{kind: admin.Locks, try: r.GetTry(), shared: r.GetShared()})
 }
 
 func (s *locksServer) List(ctx context.Context, r *coordv1.ListRequest) (*coordv1.ListResponse, error) {
@@ -47,7 +48,7 @@ type semaphoresServer struct {
 }
 
 func (s *semaphoresServer) Acquire(r *coordv1.SemaphoreRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
-	return s.hold(stream, r, &contender{kind: semaphoreKind, try: r.GetTry(), weight: r.GetWeight(), limit: r.GetLimit()})
+	return s.hold(stream, r, &contender{kind: admin.Semaphores, try: r.GetTry(), weight: r.GetWeight(), limit: r.GetLimit()})
 }
 
 func (s *semaphoresServer) SetLimit(ctx context.Context, r *coordv1.SetLimitRequest) (*coordv1.SetLimitResponse, error) {
@@ -79,7 +80,7 @@ type electionsServer struct {
 }
 
 func (s *electionsServer) Campaign(r *coordv1.CampaignRequest, stream grpc.ServerStreamingServer[coordv1.HoldEvent]) error {
-	return s.hold(stream, r, &contender{kind: electionKind, value: r.GetValue(), noEtcdKey: s.leavesOutEtcdKey(r.GetNoEtcdKey())})
+	return s.hold(stream, r, &contender{kind: admin.Elections, value: r.GetValue(), noEtcdKey: s.leavesOutEtcdKey(r.GetNoEtcdKey())})
 }
 
 // leavesOutEtcdKey reports whether a candidate gets no key below its name: if it has asked for that, and during an upgrade.

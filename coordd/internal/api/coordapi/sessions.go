@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // sessionsServer has the plain calls. A session is a lease that its client renews, so a member keeps nothing of it
@@ -65,7 +66,7 @@ func (s *sessionsServer) Open(ctx context.Context, r *coordv1.OpenSessionRequest
 	}
 	client, leases := s.etcd.ClientFor(ctx)
 	defer client.Close()
-	epoch, _, err := recipes.ReadEpoch(ctx, client)
+	epoch, _, err := admin.ReadEpoch(ctx, client)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +89,7 @@ func (s *sessionsServer) Renew(ctx context.Context, r *coordv1.RenewSessionReque
 	client, _ := s.etcd.ClientFor(ctx)
 	defer client.Close()
 	// This read also brings the member up to date with the lease's keys, which decide who may renew it.
-	switch epoch, _, err := recipes.ReadEpoch(ctx, client); {
+	switch epoch, _, err := admin.ReadEpoch(ctx, client); {
 	case err != nil:
 		return nil, err
 	case id.epoch != epoch && id.epoch != ^epoch:

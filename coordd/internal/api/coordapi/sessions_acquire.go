@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/kvcore/lease"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // Copies of one Acquire may run at several members, in any order, and the client acts on the first grant that it hears
@@ -62,13 +63,13 @@ func parseAttempt(r attemptRequest) (sessionID, *contender, error) {
 	var c contender
 	switch {
 	case r.GetLock() != "":
-		c = contender{kind: lockKind, name: r.GetLock()}
+		c = contender{kind: admin.Locks, name: r.GetLock()}
 	case r.GetSharedLock() != "":
-		c = contender{kind: lockKind, name: r.GetSharedLock(), shared: true}
+		c = contender{kind: admin.Locks, name: r.GetSharedLock(), shared: true}
 	case r.GetSemaphore() != "":
-		c = contender{kind: semaphoreKind, name: r.GetSemaphore()}
+		c = contender{kind: admin.Semaphores, name: r.GetSemaphore()}
 	case r.GetElection() != "":
-		c = contender{kind: electionKind, name: r.GetElection()}
+		c = contender{kind: admin.Elections, name: r.GetElection()}
 	default:
 		return id, nil, invalid("give a name in one of lock, shared_lock, semaphore and election")
 	}
@@ -85,11 +86,11 @@ func parseAcquire(r *coordv1.AcquireRequest) (sessionID, *contender, error) {
 	c.reason, c.weight, c.limit, c.value = r.GetReason(), r.GetWeight(), r.GetLimit(), r.GetValue()
 	c.try = r.GetWaitMs() == 0 && !r.GetKeepPlace()
 	switch {
-	case c.kind != semaphoreKind && (c.weight != 0 || c.limit != 0):
+	case c.kind != admin.Semaphores && (c.weight != 0 || c.limit != 0):
 		return id, nil, invalid("only a semaphore has a weight and a limit")
-	case c.kind != electionKind && c.value != "":
+	case c.kind != admin.Elections && c.value != "":
 		return id, nil, invalid("only an election has a value")
-	case c.kind != electionKind && r.GetNoEtcdKey():
+	case c.kind != admin.Elections && r.GetNoEtcdKey():
 		return id, nil, invalid("only an election has no_etcd_key")
 	case len(r.GetIdentity()) > recipes.MaxIdentityBytes:
 		return id, nil, invalid(fmt.Sprintf("the identity has %d bytes, at most %d", len(r.GetIdentity()), recipes.MaxIdentityBytes))
@@ -127,7 +128,7 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 			// would be refused, although nobody may be in its way.
 			return err
 		}
-		if err != nil && c.kind == semaphoreKind && errors.Is(context.Cause(waiting), errWaitOver) {
+		if err != nil && c.kind == admin.Semaphores && errors.Is(context.Cause(waiting), errWaitOver) {
 			// A semaphore has a queue even while slots are free. Only a try tells a slow queue from a full semaphore.
 			c.try = true
 			hold, err = s.await(ctx, session, c, 0)

@@ -23,6 +23,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // exclusive has the fields that name something with one holder, for each kind. Its keys are below the path.
@@ -251,7 +252,7 @@ func TestRenewalReportsOnHolds(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, errDelete := r.Client.Delete(t.Context(), "deleted/", clientv3.WithPrefix()) // as etcdctl's users free a lock
-	if err := errors.Join(errAsk, errDelete, recipes.Break(t.Context(), r.Client, broken.GetKey(), broken.GetCreateRevision(), recipes.Holder{})); err != nil {
+	if err := errors.Join(errAsk, errDelete, admin.Break(t.Context(), r.Client, broken.GetKey(), broken.GetCreateRevision(), recipes.Holder{})); err != nil {
 		t.Fatal(err)
 	}
 	got, err := p.renew(kept, asked, broken, deleted, foreign)
@@ -362,7 +363,7 @@ func TestSessionEndsWithItsEpoch(t *testing.T) {
 	r := newHarness(t, nil)
 	old := r.open(t, t.Context(), 600)
 	old.granted(1, `"lock": "l"`)
-	if _, err := recipes.BumpEpoch(t.Context(), r.Client); err != nil {
+	if _, err := admin.BumpEpoch(t.Context(), r.Client); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := old.renew(); status.Code(err) != codes.Aborted {

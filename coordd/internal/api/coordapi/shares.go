@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -106,7 +107,7 @@ func (s *service) readUnowned(ctx context.Context, names []string) (map[string][
 
 // addShares adds the summary of each shared name to the listing of its workers. If there are too many, the remaining names get
 // no summary, and the view still has the lock of each shard.
-func addShares(ctx context.Context, client *clientv3.Client, locks []recipes.Listing, view contenderView) error {
+func addShares(ctx context.Context, client *clientv3.Client, locks []admin.Listing, view contenderView) error {
 	listings := map[string]*coordv1.Listing{} // by shared name
 	for _, lock := range locks {
 		name, ok := sharedName(lock.Name)
@@ -115,7 +116,7 @@ func addShares(ctx context.Context, client *clientv3.Client, locks []recipes.Lis
 		}
 
 		// The path decides who may read the summary, so a path that only decodes to the same name must not get it.
-		ofPath := recipes.KindListing{Kind: lockKind, Prefixes: []string{lock.Path + "/"}}
+		ofPath := admin.KindListing{Kind: admin.Locks, Prefixes: []string{lock.Path + "/"}}
 		if listing := view.listings[lock.Path]; listing != nil && ofPath.Covers(lock.Name) {
 			listings[name] = listing
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 const (
@@ -78,7 +79,7 @@ func (c *troubleCollector) search(trouble) (found trouble, next time.Time, err e
 	found = trouble{map[string]float64{}, map[string]float64{}, map[string]float64{}, map[string]float64{}}
 	client := c.storeClient(c.Stopping, kvcore.ReadOptions{Budget: rpc.BudgetOf(maxViewBytes, errTooManyLocks)})
 	defer client.Close()
-	services, servicesErr := recipes.ListServices(c.Stopping, client)
+	services, servicesErr := services.List(c.Stopping, client)
 	for _, service := range services {
 		if service.IsDown() {
 			found.leaderless[service.Name] = 1

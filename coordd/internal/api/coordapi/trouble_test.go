@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/schedule"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // troubled returns a member with jobs that have failed long ago, and a service without a leader.
@@ -23,7 +24,7 @@ func troubled(t *testing.T, jobs int, extensive bool) (*harness, *recipes.Sessio
 	for i := range jobs {
 		failJob(t, session, fmt.Sprintf("job%03d", i))
 	}
-	testenv.Must(t, recipes.NewCandidacy(session, "scheduler", "m1").Enroll(t.Context()))
+	testenv.Must(t, services.NewCandidacy(session, "scheduler", "m1").Enroll(t.Context()))
 	return r, session
 }
 
@@ -73,9 +74,9 @@ func TestMetricsCountTroubleWithoutNames(t *testing.T) {
 
 func TestMetricsReportAFailedCleanup(t *testing.T) {
 	r, session := troubled(t, 0, true)
-	candidacy := recipes.NewCandidacy(session, "database", "m1")
+	candidacy := services.NewCandidacy(session, "database", "m1")
 	testenv.Must(t, candidacy.Enroll(t.Context()))
-	testenv.Must(t, candidacy.SetReport(t.Context(), recipes.ServiceReport{FailedCleanup: "srv.mount is busy"}))
+	testenv.Must(t, candidacy.SetReport(t.Context(), services.Report{FailedCleanup: "srv.mount is busy"}))
 	if got := r.scrape(t, "coordd_services_cleanup_failed"); !maps.Equal(got, map[string]float64{"": 0, "database": 1}) {
 		t.Errorf("the failed cleanups are %v, want only that of the database", got)
 	}

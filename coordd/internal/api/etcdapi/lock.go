@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/proto/v3electionpb"
 	"github.com/coordd/coordd/proto/v3lockpb"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -43,7 +44,7 @@ func (s *Services) Lock(ctx context.Context, r *v3lockpb.LockRequest) (response 
 // in the layout of recipes, if the caller has the permission.
 func (s *Services) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
 	release := &pb.TxnRequest{}
-	for i, key := range recipes.EtcdLockKeys(string(r.GetKey())) {
+	for i, key := range admin.EtcdLockKeys(string(r.GetKey())) {
 		request := &pb.DeleteRangeRequest{Key: []byte(key)}
 		if i > 0 {
 			request.RangeEnd = []byte(clientv3.GetPrefixRangeEnd(key))

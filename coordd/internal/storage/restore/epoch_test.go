@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/coordd"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/fence"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -116,7 +117,7 @@ func TestEpochRisesWithoutAUser(t *testing.T) {
 	settings, restores := plan(t, unpack(t, "etcd-3.5.35"), 1)
 	mustRestore(t, restores[0])
 	runOnce(t, settings[0], func(c *clientv3.Client) {
-		if _, _, err := recipes.ReadEpoch(t.Context(), c); err == nil {
+		if _, _, err := admin.ReadEpoch(t.Context(), c); err == nil {
 			t.Error("the restored cluster does not require a user")
 		}
 		root, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), Username: "root", Password: "rootpw", Logger: zap.NewNop()})

@@ -14,7 +14,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/storage/restore"
 	"github.com/coordd/coordd/coordd/local"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 )
@@ -107,7 +107,7 @@ func TestEachBackupStarts(t *testing.T) {
 // epochOf reads the epoch that a member sees.
 func epochOf(t *testing.T, c *clientv3.Client) uint64 {
 	t.Helper()
-	epoch, _, err := recipes.ReadEpoch(t.Context(), c)
+	epoch, _, err := admin.ReadEpoch(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}

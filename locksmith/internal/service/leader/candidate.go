@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // Why a turn ends without a failure.
@@ -56,19 +57,19 @@ type Candidate struct {
 	record    trackRecord
 	usual     string // see [standby.Status]
 	parts     []string
-	report    recipes.ServiceReport
+	report    services.Report
 }
 
 // store is the connection of one session.
 type store struct {
-	*recipes.Candidacy
+	*services.Candidacy
 	client  *clientv3.Client
 	session *recipes.Session
 	// isAbandoned lets the lease run out, so that a shutdown has time to remove what the stop has left. Run owns it.
 	isAbandoned bool
 
-	publishing sync.Mutex            // held during a write of the report; guards published
-	published  recipes.ServiceReport // zero if the report in the store is unknown
+	publishing sync.Mutex      // held during a write of the report; guards published
+	published  services.Report // zero if the report in the store is unknown
 }
 
 // Run takes part in the election until ctx ends, through outages. It returns when the unit has no process.
@@ -105,7 +106,7 @@ func (c *Candidate) reject(ctx context.Context, why error) {
 		return
 	}
 	_ = c.BeginStop(ctx) // a unit may refuse that, and why says so
-	c.changeReport(func(r *recipes.ServiceReport) { r.Hazard = reportText(why.Error()) })
+	c.changeReport(func(r *services.Report) { r.Hazard = reportText(why.Error()) })
 	c.leaveReport(why.Error())
 }
 
@@ -136,7 +137,7 @@ func (c *Candidate) takePart(ctx context.Context) error {
 
 func (c *Candidate) withStore(ctx context.Context, f func(*store) error) error {
 	return c.InSession(ctx, func(client *clientv3.Client, session *recipes.Session) error {
-		s := &store{Candidacy: recipes.NewCandidacy(session, c.Name, c.MachineID), client: client, session: session}
+		s := &store{Candidacy: services.NewCandidacy(session, c.Name, c.MachineID), client: client, session: session}
 		err := f(s)
 		if s.isAbandoned {
 			session.Detach()
@@ -230,7 +231,7 @@ func (c *Candidate) quit() {
 	self, _ := c.ReadOf(ctx, unit.LeaderTemplate+"@"+c.Unit.Name) // without an answer, it only counts as down
 	switch {
 	case self.Load.IsMasked():
-		c.changeReport(func(r *recipes.ServiceReport) { r.IsMasked = true })
+		c.changeReport(func(r *services.Report) { r.IsMasked = true })
 		c.leaveReport("lock-leader@ is masked")
 	case c.FailedCleanup() != "":
 		c.leaveReport(errStopping.Error())

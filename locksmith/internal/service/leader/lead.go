@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/retry"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // After a failure, a machine stays out of the election for a time that doubles. A term of healthyTime resets that.
@@ -194,7 +195,7 @@ func (l *leader) keepsLeading(safe context.Context, why, failed error) bool {
 
 func (l *leader) mayHaveSuccessor() bool {
 	_, service := l.readStatus(l.term.Safe)
-	return service == nil || slices.ContainsFunc(l.store.Others(service), func(c recipes.ServiceCandidate) bool {
+	return service == nil || slices.ContainsFunc(l.store.Others(service), func(c services.Candidate) bool {
 		return !c.Report.IsMasked
 	})
 }
@@ -204,7 +205,7 @@ func (l *leader) refuse(why error) {
 	if l.CheckClean() == nil { // otherwise the record refuses drains, for as long as it lasts
 		l.setRefusal(refusal{why.Error(), time.Now().Add(refusalTime)})
 	}
-	l.changeReport(func(r *recipes.ServiceReport) {
+	l.changeReport(func(r *services.Report) {
 		r.Refusal = reportText(why.Error())
 		r.RefusedAt = time.Now().UTC()
 	})

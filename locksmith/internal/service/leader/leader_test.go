@@ -16,7 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 type fleet struct{ *servicetest.Fleet }
@@ -53,8 +53,8 @@ func (f *fleet) candidates(n int) (all []*host) {
 	return all
 }
 
-func (f *fleet) service() recipes.Service {
-	return must.Get(recipes.ReadService(f.Context(), f.Client, "app"))
+func (f *fleet) service() services.Service {
+	return must.Get(services.Read(f.Context(), f.Client, "app"))
 }
 
 // wantLeader waits for a time, after which only one machine must run the service.
@@ -200,7 +200,7 @@ func TestOnlyOneOfTwoWithdraws(t *testing.T) {
 		if status := all[stays].candidate.Status(f.Context()); !strings.Contains(status.Needed, "service forget") {
 			t.Errorf("while the other machine is down, this one is %+v", status)
 		}
-		must.Succeed(recipes.ForgetCandidate(f.Context(), f.Client, f.service().Candidates[1-stays]))
+		must.Succeed(services.Forget(f.Context(), f.Client, f.service().Candidates[1-stays]))
 		if status, end, err := all[stays].candidate.Withdraw(f.Context(), standby.ForReboot); !status.IsSole || end == nil || err != nil {
 			t.Errorf("the sole candidate answers %+v, %v", status, err)
 		}

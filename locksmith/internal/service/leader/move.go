@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // Move moves a service to another machine on purpose.
@@ -29,7 +30,7 @@ var ErrLeadsAlready = errors.New("it leads already")
 var errNoStandby = errors.New("there is no ready standby")
 
 // Target returns the index in s.Waiting of the standby that is to lead.
-func (m *Move) Target(s *recipes.Service) (int, error) {
+func (m *Move) Target(s *services.Service) (int, error) {
 	switch {
 	case s.Leader == nil:
 		return 0, errors.New(DescribeLeader(s))
@@ -47,7 +48,7 @@ func (m *Move) Target(s *recipes.Service) (int, error) {
 }
 
 // checkSuccessor refuses a standby with a failed cleanup, which could not hand the service back, and one that would run nothing.
-func checkSuccessor(s *recipes.Service, standby recipes.Place) error {
+func checkSuccessor(s *services.Service, standby recipes.Place) error {
 	for _, c := range s.Candidates {
 		switch {
 		case c.Lease != standby.Lease:
@@ -61,7 +62,7 @@ func checkSuccessor(s *recipes.Service, standby recipes.Place) error {
 }
 
 // Run asks the leader of s to hand over, and returns the service when it runs on the standby at an index of s.Waiting.
-func (m *Move) Run(ctx context.Context, s recipes.Service, target int) (recipes.Service, error) {
+func (m *Move) Run(ctx context.Context, s services.Service, target int) (services.Service, error) {
 	from, to := *s.Leader, s.Waiting[target]
 	lastRefusal := leaderReport(&s).RefusedAt
 	if err := m.ask(ctx, from, s.Waiting[:target]); err != nil {
@@ -70,7 +71,7 @@ func (m *Move) Run(ctx context.Context, s recipes.Service, target int) (recipes.
 	m.Report(fmt.Sprintf("Waiting until %s has stopped %s, and %s runs it.", line.Printable(from.Holder.Host), m.Name, line.Printable(to.Holder.Host)))
 	var outcome error
 	if !unit.Poll(ctx, func() bool {
-		now, err := recipes.ReadService(ctx, m.Store, m.Name)
+		now, err := services.Read(ctx, m.Store, m.Name)
 		if err != nil {
 			return false
 		}
@@ -79,7 +80,7 @@ func (m *Move) Run(ctx context.Context, s recipes.Service, target int) (recipes.
 			outcome = fmt.Errorf("%s keeps the service: %s", line.Printable(from.Holder.Host), line.Printable(report.Refusal))
 			return true
 		}
-		at := slices.IndexFunc(s.Candidates, func(c recipes.ServiceCandidate) bool { return c.Lease == to.Lease })
+		at := slices.IndexFunc(s.Candidates, func(c services.Candidate) bool { return c.Lease == to.Lease })
 		if at >= 0 && !s.Candidates[at].IsReady {
 			outcome = fmt.Errorf("%s has not taken over: %s", line.Printable(to.Holder.Host), WhyNotReady(s.Candidates[at]))
 		} else if isRunning(&s) && s.Leader.Key != from.Key && s.Leader.Lease != to.Lease {
@@ -92,11 +93,11 @@ func (m *Move) Run(ctx context.Context, s recipes.Service, target int) (recipes.
 	return s, outcome
 }
 
-func leaderReport(s *recipes.Service) recipes.ServiceReport {
+func leaderReport(s *services.Service) services.Report {
 	if leading := s.Leading(); leading != nil {
 		return leading.Report
 	}
-	return recipes.ServiceReport{}
+	return services.Report{}
 }
 
 // ask sends the standbys that are ahead to the end of the queue, and asks the leader.

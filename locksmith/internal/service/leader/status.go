@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 const maxStatusBytes = 1000
@@ -68,7 +69,7 @@ func (c *Candidate) showLeader(ctx context.Context, s *store) {
 
 // showLeaderOnce reports whether the status lasts as long as the leader does.
 func (c *Candidate) showLeaderOnce(ctx context.Context, s *store) (isSettled bool) {
-	service, err := recipes.ReadService(ctx, s.client, c.Name)
+	service, err := services.Read(ctx, s.client, c.Name)
 	if err != nil {
 		return false
 	}
@@ -82,7 +83,7 @@ func (c *Candidate) showLeaderOnce(ctx context.Context, s *store) (isSettled boo
 }
 
 // isRunning reports whether a service has a leader that has started it. Another program that leads does not tell.
-func isRunning(s *recipes.Service) bool {
+func isRunning(s *services.Service) bool {
 	if leading := s.Leading(); leading != nil {
 		return !leading.RunningSince.IsZero()
 	}
@@ -93,7 +94,7 @@ func isRunning(s *recipes.Service) bool {
 func isOfUnit(p *recipes.Place) bool { return strings.HasSuffix(p.Holder.Reason, ".service") }
 
 // DescribeLeader says who leads a service, and since when.
-func DescribeLeader(s *recipes.Service) string {
+func DescribeLeader(s *services.Service) string {
 	switch leading, next := s.Leading(), s.WaitingForEtcd(); {
 	case next != nil:
 		return line.Printable(next.Holder.Host + " is next, and waits for a client of etcd that has a key below " + s.Name + "/")

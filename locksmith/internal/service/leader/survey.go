@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 const (
@@ -64,7 +65,7 @@ func (v *surveyor) survey(ctx context.Context) {
 		v.strays = nil
 		failed = describeFailed(s.Parts)
 	}
-	v.changeReport(func(r *recipes.ServiceReport) { r.FailedParts = reportText(strings.Join(failed, "; ")) })
+	v.changeReport(func(r *services.Report) { r.FailedParts = reportText(strings.Join(failed, "; ")) })
 
 	if !time.Now().Before(v.nextAudit) {
 		v.audit(ctx, s)
@@ -82,7 +83,7 @@ func (v *surveyor) audit(ctx context.Context, s *unit.Set) {
 	}
 	lacksInstance := v.auditor().LacksInstance(ctx, s)
 	conflicts := v.auditor().Conflicts(ctx, s)
-	v.changeReport(func(r *recipes.ServiceReport) {
+	v.changeReport(func(r *services.Report) {
 		r.LacksInstance = lacksInstance
 		r.Hazard = reportText(strings.Join(hazards, "; "))
 		r.Conflict = reportText(strings.Join(conflicts, "; "))
@@ -136,7 +137,7 @@ func (c *Candidate) publish(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, unit.StoreTimeout)
 	defer cancel()
-	s.published = recipes.ServiceReport{} // a write that fails may still be applied
+	s.published = services.Report{} // a write that fails may still be applied
 	if s.SetReport(ctx, report) == nil {
 		s.published = report
 	}
@@ -145,12 +146,12 @@ func (c *Candidate) publish(ctx context.Context) {
 // republish writes the report in any case, because an operator may have removed the candidate's record since the last turn.
 func (c *Candidate) republish(ctx context.Context, s *store) {
 	s.publishing.Lock()
-	s.published = recipes.ServiceReport{}
+	s.published = services.Report{}
 	s.publishing.Unlock()
 	c.publish(ctx)
 }
 
-func (c *Candidate) currentReport() recipes.ServiceReport {
+func (c *Candidate) currentReport() services.Report {
 	c.mu.Lock()
 	report := c.report
 	c.mu.Unlock()
@@ -160,7 +161,7 @@ func (c *Candidate) currentReport() recipes.ServiceReport {
 }
 
 // changeReport does not wait for the store.
-func (c *Candidate) changeReport(change func(*recipes.ServiceReport)) {
+func (c *Candidate) changeReport(change func(*services.Report)) {
 	c.mu.Lock()
 	change(&c.report)
 	c.mu.Unlock()
@@ -176,7 +177,7 @@ func (c *Candidate) wakeSurveyor() {
 
 // setFailure reports why the service does not work here or, with "", that it works somewhere.
 func (c *Candidate) setFailure(why string) {
-	c.changeReport(func(r *recipes.ServiceReport) { r.Failure = reportText(why) })
+	c.changeReport(func(r *services.Report) { r.Failure = reportText(why) })
 }
 
 // setStability reports how well the service runs here.

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // takeOverTimeout ends a move whose leader never answers, or whose start takes very long. The caller has left by then.
@@ -42,7 +43,7 @@ func (c *Candidate) TakeOver(ctx context.Context) error {
 
 // awaitStandby returns when the service has a leader, and this machine leads or waits in the queue. After its update, the machine
 // may still be withdrawn, connecting or backing off.
-func (c *Candidate) awaitStandby(ctx context.Context) (s *store, service *recipes.Service, err error) {
+func (c *Candidate) awaitStandby(ctx context.Context) (s *store, service *services.Service, err error) {
 	ctx, cancel := context.WithTimeout(ctx, standby.WithdrawTimeout)
 	defer cancel()
 
@@ -62,7 +63,7 @@ func (c *Candidate) awaitStandby(ctx context.Context) (s *store, service *recipe
 }
 
 // ownPlace returns the index of this machine among the standbys, or -1.
-func ownPlace(s *store, service *recipes.Service) int {
+func ownPlace(s *store, service *services.Service) int {
 	return slices.IndexFunc(service.Waiting, func(p recipes.Place) bool { return p.Lease == s.session.Lease() })
 }
 

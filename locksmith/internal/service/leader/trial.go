@@ -7,19 +7,19 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
-	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // trial judges whether a service works on its next leader as well as it did on the last one.
 type trial struct {
-	usual []string         // the units that are unsteady with the old version too
-	last  *recipes.Service // at the last look
-	since time.Time        // when the present successor was last starting
+	usual []string          // the units that are unsteady with the old version too
+	last  *services.Service // at the last look
+	since time.Time         // when the present successor was last starting
 }
 
 // judge takes one look. own is the state of the machine that withdraws. Without a verdict, both results are zero.
-func (t *trial) judge(own standby.State, s *recipes.Service, now time.Time) (hasPassed bool, failure string) {
+func (t *trial) judge(own standby.State, s *services.Service, now time.Time) (hasPassed bool, failure string) {
 	last := t.last
 	t.last = s
 	if failure := newFailure(last, s); failure != "" {
@@ -41,7 +41,7 @@ func (t *trial) judge(own standby.State, s *recipes.Service, now time.Time) (has
 }
 
 // flawOf returns "" for a service that works as usual. Some restart by design, or do without a part.
-func (t *trial) flawOf(s *recipes.Service) string {
+func (t *trial) flawOf(s *services.Service) string {
 	report := leaderReport(s)
 	if s.IsDown() {
 		return report.Failure
@@ -58,9 +58,9 @@ func (t *trial) flawOf(s *recipes.Service) string {
 }
 
 // newFailure describes a candidate that has given up the service between two reads, or returns "".
-func newFailure(before, now *recipes.Service) string {
+func newFailure(before, now *services.Service) string {
 	for _, other := range now.Candidates {
-		isKnown := func(old recipes.ServiceCandidate) bool { return old.Lease == other.Lease && hasGivenUp(old) }
+		isKnown := func(old services.Candidate) bool { return old.Lease == other.Lease && hasGivenUp(old) }
 		if hasGivenUp(other) && !slices.ContainsFunc(before.Candidates, isKnown) {
 			return "it has failed on " + other.Host + ": " + other.Report.Failure
 		}
@@ -69,12 +69,12 @@ func newFailure(before, now *recipes.Service) string {
 }
 
 // hasGivenUp leaves out a machine that withdraws, and whose failure is a slow stop.
-func hasGivenUp(c recipes.ServiceCandidate) bool {
+func hasGivenUp(c services.Candidate) bool {
 	return !c.IsReady && c.Report.Failure != "" && c.Note != errWithdrawn.Error()
 }
 
 // isStable reports whether the leader has run the service for stableTime without a crash.
-func isStable(s *recipes.Service) bool {
+func isStable(s *services.Service) bool {
 	switch leading := s.Leading(); {
 	case !isRunning(s):
 		return false

@@ -10,7 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // Standbys install a new version of a service without running it, so any machine may have the last version that works.
@@ -68,7 +68,7 @@ func (c *Candidate) withdrawForUpdate(ctx context.Context) (standby.Status, func
 }
 
 // newTrial takes this machine's own version as the measure, because the leader may have the new one already.
-func (c *Candidate) newTrial(s *recipes.Service) *trial {
+func (c *Candidate) newTrial(s *services.Service) *trial {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	usual := c.record.unsteady
@@ -96,7 +96,7 @@ func (c *Candidate) isBroken() bool {
 
 // preferNewestStandby makes the last standby the next leader. A machine joins the end of the queue after its update, so that one
 // has the new version if any has. The service then moves only once in a rollout.
-func (c *Candidate) preferNewestStandby(ctx context.Context, service *recipes.Service) {
+func (c *Candidate) preferNewestStandby(ctx context.Context, service *services.Service) {
 	s, last := c.currentStore(), len(service.Waiting)-1
 	if s == nil || service.Leader == nil || last < 0 || checkSuccessor(service, service.Waiting[last]) != nil {
 		return
@@ -117,7 +117,7 @@ func (c *Candidate) takeBack(ctx context.Context) {
 	move := &Move{Store: s.client, Reason: "it has failed after the handover for an update"}
 	asked := "" // the key of a leader, who may change meanwhile
 	unit.Poll(ctx, func() bool {
-		service, err := recipes.ReadService(ctx, s.client, c.Name)
+		service, err := services.Read(ctx, s.client, c.Name)
 		if err != nil || service.Leader == nil {
 			return false
 		}
@@ -132,7 +132,7 @@ func (c *Candidate) takeBack(ctx context.Context) {
 
 // awaitStableLeader returns when the service is stable, or broken on this machine. Otherwise the status has Needed or IsSole.
 // The machine stays in the election meanwhile, so it gets the service if that fails elsewhere.
-func (c *Candidate) awaitStableLeader(ctx context.Context) (status standby.Status, service *recipes.Service) {
+func (c *Candidate) awaitStableLeader(ctx context.Context) (status standby.Status, service *services.Service) {
 	began := time.Now()
 	unit.Poll(ctx, func() bool {
 		status, service = c.readStatus(ctx)
@@ -154,7 +154,7 @@ func (c *Candidate) awaitStableLeader(ctx context.Context) (status standby.Statu
 // awaitStableSuccessor returns when the service is stable on another machine. Otherwise the status has Needed or IsSole.
 func (c *Candidate) awaitStableSuccessor(ctx context.Context, t *trial) (status standby.Status) {
 	unit.Poll(ctx, func() bool {
-		var service *recipes.Service
+		var service *services.Service
 		if status, service = c.readStatus(ctx); service == nil { // a short outage of the store is no failure
 			return time.Since(t.since) >= maxUnstable
 		}

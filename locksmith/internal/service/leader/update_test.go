@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/retry"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 // crash ends the service, and restarts it as Restart= does.
@@ -172,7 +173,7 @@ func TestUnsteadyUnits(t *testing.T) {
 }
 
 func TestTrialOfASuccessor(t *testing.T) {
-	type report = recipes.ServiceReport
+	type report = services.Report
 	began := time.Now()
 	for name, c := range map[string]struct {
 		report       report
@@ -186,9 +187,9 @@ func TestTrialOfASuccessor(t *testing.T) {
 		"a part that always restarts": {report: report{IsStable: true, Unsteady: "batch@"}, runningSince: began, passes: true},
 		"another part that does":      {report: report{IsStable: true, Unsteady: "batch@ web@"}, runningSince: began, failure: "web@ has"},
 	} {
-		s := &recipes.Service{
+		s := &services.Service{
 			Leader:     &recipes.Place{Lease: 1},
-			Candidates: []recipes.ServiceCandidate{{Lease: 1, IsReady: true, RunningSince: c.runningSince, Report: c.report}},
+			Candidates: []services.Candidate{{Lease: 1, IsReady: true, RunningSince: c.runningSince, Report: c.report}},
 		}
 		hasPassed, failure := (&trial{usual: []string{"batch@"}, last: s, since: began}).judge(standby.Withdrawn, s, began.Add(maxUnstable))
 		if hasPassed != c.passes || (failure == "") != (c.failure == "") || !strings.Contains(failure, c.failure) {

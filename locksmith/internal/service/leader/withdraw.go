@@ -13,7 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/services"
 )
 
 const (
@@ -88,7 +88,7 @@ func (c *Candidate) Status(ctx context.Context) standby.Status {
 }
 
 // readStatus also returns the service, unless the store does not answer.
-func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Service) {
+func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *services.Service) {
 	c.mu.Lock()
 	status, s, refusal := c.status, c.store, c.refusal
 	status.Name, status.FailedAt = c.Name, c.record.failedAt
@@ -100,7 +100,7 @@ func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Se
 	}
 	ctx, cancel := context.WithTimeout(ctx, unit.StoreTimeout)
 	defer cancel()
-	service, err := recipes.ReadService(ctx, s.client, c.Name)
+	service, err := services.Read(ctx, s.client, c.Name)
 	if err != nil {
 		status.Needed = fmt.Sprintf("%s may have no other candidate: %v", c.Unit.Name, err)
 		return status, nil
@@ -126,14 +126,14 @@ func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *recipes.Se
 // ReadStatuses returns IsSole and Needed for the candidates of another machine, by unit, as far as the store and the user's
 // permissions tell. id is that of the machine, or its host name. A candidate that neither leads nor is ready is left out.
 func ReadStatuses(ctx context.Context, kv clientv3.KV, id string) (map[string]standby.Status, error) {
-	services, err := recipes.ListServices(ctx, kv)
+	all, err := services.List(ctx, kv)
 	if err != nil {
 		return nil, err
 	}
 
 	statuses := map[string]standby.Status{}
-	for _, s := range services {
-		at := slices.IndexFunc(s.Candidates, func(c recipes.ServiceCandidate) bool {
+	for _, s := range all {
+		at := slices.IndexFunc(s.Candidates, func(c services.Candidate) bool {
 			isLeader := s.Leader != nil && s.Leader.Lease == c.Lease
 			return (c.MachineID == id || c.Host == id) && (c.IsReady || isLeader)
 		})
@@ -148,7 +148,7 @@ func ReadStatuses(ctx context.Context, kv clientv3.KV, id string) (map[string]st
 }
 
 // lackOfStandby says why the other candidates of a service cannot spare a machine. It returns "" if they can, or if there are none.
-func lackOfStandby(unit, name string, others []recipes.ServiceCandidate) string {
+func lackOfStandby(unit, name string, others []services.Candidate) string {
 	if len(others) == 0 || slices.ContainsFunc(others, isReady) {
 		return ""
 	}
@@ -157,9 +157,9 @@ func lackOfStandby(unit, name string, others []recipes.ServiceCandidate) string 
 }
 
 // isReady reports whether a drain may count on a candidate.
-func isReady(c recipes.ServiceCandidate) bool { return c.IsReady && c.Report.FailedCleanup == "" }
+func isReady(c services.Candidate) bool { return c.IsReady && c.Report.FailedCleanup == "" }
 
-func describeAbsent(all []recipes.ServiceCandidate) string {
+func describeAbsent(all []services.Candidate) string {
 	var absent []string
 	for _, c := range all {
 		absent = append(absent, line.Of(c.Host+" ("+cmp.Or(c.Report.FailedCleanup, c.WhyNotReady())+")", maxStatusBytes/maxNamed))
@@ -168,7 +168,7 @@ func describeAbsent(all []recipes.ServiceCandidate) string {
 }
 
 // WhyNotReady says what is known about a candidate that is not ready.
-func WhyNotReady(c recipes.ServiceCandidate) string {
+func WhyNotReady(c services.Candidate) string {
 	return line.Printable(c.WhyNotReady())
 }
 
@@ -207,7 +207,7 @@ func (c *Candidate) withdraw(ctx context.Context, await func(context.Context) st
 func (c *Candidate) awaitSuccessor(ctx context.Context) (status standby.Status) {
 	failedOn := map[clientv3.LeaseID]bool{} // a standby can be ready again before the last one has failed
 	unit.Poll(ctx, func() bool {
-		var service *recipes.Service
+		var service *services.Service
 		status, service = c.readStatus(ctx)
 		switch {
 		case status.Needed != "", status.IsSole, status.State == standby.BackingOff:
@@ -242,7 +242,7 @@ func (c *Candidate) beginWithdrawal(ctx context.Context) (standby.Status, error)
 	s, endTurn := c.store, c.endTurn
 	c.mu.Unlock()
 	if s != nil && endTurn != nil {
-		if err := s.Withdraw(ctx, errWithdrawn.Error()); errors.Is(err, recipes.ErrLastCandidate) {
+		if err := s.Withdraw(ctx, errWithdrawn.Error()); errors.Is(err, services.ErrLastCandidate) {
 			status.Needed = c.Unit.Name + " has no other ready candidate: the last one has just left"
 			return status, nil
 		} else if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 // refuse tells the store that the job is unfit, because its gate stays shut. It returns why, with the consequence.
@@ -28,7 +29,7 @@ func (j *Job) recordRefusal(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*unit.StoreTimeout)
 	defer cancel()
 	err := j.throughOutages(ctx, func(_ *clientv3.Client, session *recipes.Session) error {
-		return recipes.RefuseJob(ctx, session, j.Name)
+		return admin.RefuseJob(ctx, session, j.Name)
 	})
 	if err != nil {
 		j.report("Warning: 'coordctl status' cannot show the following error: " + j.Explain(err))

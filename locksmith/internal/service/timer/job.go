@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -300,7 +301,7 @@ func (j *Job) storeSchedule(ctx context.Context, session *recipes.Session) error
 		return err
 	}
 	if j.isUnsupported {
-		return recipes.RefuseJob(ctx, session, j.Name)
+		return admin.RefuseJob(ctx, session, j.Name)
 	}
 	return nil
 }

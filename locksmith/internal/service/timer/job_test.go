@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/admin"
 )
 
 type fleet struct{ *servicetest.Fleet }
@@ -69,7 +70,7 @@ func TestHungRunIsCancelledAndOnlyTheLatestTimeFollows(t *testing.T) {
 		}
 		session := must.Get(recipes.NewSession(f.Context(), f.Client, nil))
 		defer session.Close()
-		must.Get(recipes.CancelJob(f.Context(), session, "app"))
+		must.Get(admin.CancelJob(f.Context(), session, "app"))
 		time.Sleep(30 * time.Second)
 		f.wantRuns("00:00 running")
 		firing.Wait()
@@ -85,7 +86,7 @@ func TestStartByHandTakesOnlyAnOpenDueTime(t *testing.T) {
 		h.fire(servicetest.ByTimer)
 		h.IsBroken = false
 		h.fire(servicetest.ByHand)
-		must.Get(recipes.RetryJob(f.Context(), f.Client, "app"))
+		must.Get(admin.RetryJob(f.Context(), f.Client, "app"))
 		h.fire(servicetest.ByHand)
 		f.wantRuns("00:00 succeeded, manual succeeded, 00:00 failed")
 	})
@@ -268,12 +269,12 @@ func TestChangedCalendarKeepsAnOpenTime(t *testing.T) {
 		must.Succeed(h.wake())
 	}
 	miss := func(*fleet, *host) { time.Sleep(15 * time.Minute) }
-	retry := func(f *fleet, _ *host) { must.Get(recipes.RetryJob(f.Context(), f.Client, "app")) }
+	retry := func(f *fleet, _ *host) { must.Get(admin.RetryJob(f.Context(), f.Client, "app")) }
 	start := func(_ *fleet, h *host) { h.fire(servicetest.ByHand) }
 	cancel := func(f *fleet, _ *host) {
 		session := must.Get(recipes.NewSession(f.Context(), f.Client, nil))
 		defer session.Close()
-		must.Get(recipes.CancelJob(f.Context(), session, "app"))
+		must.Get(admin.CancelJob(f.Context(), session, "app"))
 	}
 	type steps []func(*fleet, *host)
 	for name, c := range map[string]struct {

@@ -1,4 +1,4 @@
-package recipes
+package scan
 
 import (
 	"context"
@@ -8,28 +8,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
-
-// KeyPrefixes returns the prefixes of the keys of all recipes whose names begin with namePrefix. If namePrefix ends in a
-// slash, the name before that slash counts too, as in etcd's layout: "shop/" stands for "shop" and "shop/orders".
-//
-// A role that may read and write these keys, and read EpochKey, can use those names and no others. Keys in etcd's layout
-// and keys below a Prefix of the caller's own are not included.
-func KeyPrefixes(namePrefix string) (prefixes []string) {
-	parent, hasParent := strings.CutSuffix(namePrefix, "/")
-	for _, kind := range []string{
-		DefaultLockPrefix, DefaultSemaphorePrefix, DefaultElectionPrefix, DefaultQueuePrefix,
-		DefaultBarrierPrefix, DefaultDoubleBarrierPrefix, DefaultLatchPrefix,
-	} {
-		prefixes = append(prefixes, kind+"/"+keys.Escape(namePrefix))
-		if path, err := keys.Path(kind, parent); hasParent && err == nil {
-			prefixes = append(prefixes, path+"/")
-		}
-	}
-	return prefixes
-}
 
 // ownPermissions returns the permissions of a client's user. Every user may read its own roles. There are none if kv is
 // no client, or does not know the name of its user.
@@ -38,6 +18,7 @@ func ownPermissions(ctx context.Context, kv *txn.Reads) (all []*authpb.Permissio
 	if !isClient || c.Username == "" {
 		return nil, nil
 	}
+
 	user, err := txn.HedgeRead(ctx, kv, func(ctx context.Context) (*clientv3.AuthUserGetResponse, error) { return c.UserGet(ctx, c.Username) })
 	if err != nil {
 		return nil, err
@@ -60,10 +41,12 @@ func readablePrefixes(permissions []*authpb.Permission, kind string) (disjoint [
 		prefix := string(p.Key)
 		rest, isBelow := strings.CutPrefix(prefix, kind+"/")
 		_, belowName, _ := strings.Cut(rest, "/")
-		if isBelow && belowName == "" && p.PermType != authpb.Permission_WRITE && string(p.RangeEnd) == clientv3.GetPrefixRangeEnd(prefix) {
+		hasWholeNames := isBelow && belowName == "" && string(p.RangeEnd) == clientv3.GetPrefixRangeEnd(prefix)
+		if hasWholeNames && p.PermType != authpb.Permission_WRITE {
 			all = append(all, prefix)
 		}
 	}
+
 	slices.Sort(all)
 	for _, prefix := range all {
 		if len(disjoint) == 0 || !strings.HasPrefix(prefix, disjoint[len(disjoint)-1]) {

@@ -1,38 +1,27 @@
-package recipes
+package places
 
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// No key names the holder of a lock. A contender holds it if its wait queue has no older key, whoever wrote that key.
+// No key names the holder of a lock. An entry holds it if its wait queue has no older key, whoever wrote that key.
 // The range of etcd's queue can contain any number of unrelated keys, so holders are found in two steps. markHolders checks
-// the keys that are already read. confirmHolders reads the range only for the holders that remain.
+// the keys that are already read. ConfirmHolders reads the range only for the holders that remain.
 
 // keyFilter is the part of a wait queue that says which keys are in it.
 type keyFilter interface{ Contains(*mvccpb.KeyValue) bool }
 
-// ownQueue returns the keys that a lock's place waits for in the queue of recipes, or "" if it has no key there.
-func (p Place) ownQueue() keys.PrefixQueue {
-	path, dir, _, ok := keys.Split(p.Key)
-	if !ok || dir != keys.WritersDir && dir != keys.ReadersDir {
-		return ""
-	}
-	return keys.LockQueue(path, dir)
-}
-
 // etcdQueue returns the keys that a place waits for in etcd's queue, or nil if it has no key there.
 func (p Place) etcdQueue() keyFilter {
-	if own := p.ownQueue(); own != "" {
+	if own := keys.LockQueueOf(p.Key); own != "" {
 		if !p.Holder.BothLayouts {
 			return nil
 		}
@@ -40,7 +29,7 @@ func (p Place) etcdQueue() keyFilter {
 		return keys.EtcdQueue{Path: keys.EtcdPath(keys.Name(path)), Own: own, SkipsData: true}
 	}
 	switch name, _, attempt, _ := keys.SplitEtcd(p.Key); {
-	case !isEtcdLock(p):
+	case !p.IsEtcds():
 		return nil
 	case attempt != "" && p.Value == "": // a Mutex
 		return keys.EtcdQueue{Path: keys.EtcdPath(name)}
@@ -63,15 +52,22 @@ func newOldestKeys(kvs []*mvccpb.KeyValue) oldestKeys {
 func (o oldestKeys) ahead(p Place, queue keyFilter) *mvccpb.KeyValue {
 	oldest, known := o.byQueue[queue]
 	if !known {
-		for _, kv := range o.kvs {
-			if (oldest == nil || kv.CreateRevision < oldest.CreateRevision) && queue.Contains(kv) {
-				oldest = kv
-			}
-		}
+		oldest = o.oldestIn(queue)
 		o.byQueue[queue] = oldest
 	}
-	if oldest == nil || oldest.CreateRevision >= p.order {
+
+	if oldest == nil || oldest.CreateRevision >= p.Order {
 		return nil
+	}
+	return oldest
+}
+
+func (o oldestKeys) oldestIn(queue keyFilter) (oldest *mvccpb.KeyValue) {
+	for _, kv := range o.kvs {
+		isOlder := oldest == nil || kv.CreateRevision < oldest.CreateRevision
+		if isOlder && queue.Contains(kv) {
+			oldest = kv
+		}
 	}
 	return oldest
 }
@@ -82,18 +78,21 @@ func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
 	own, etcds := newOldestKeys(kvs), newOldestKeys(inEtcd)
 	attempts := map[string]bool{}
 	for _, p := range places {
-		if _, _, attempt, _ := keys.Split(p.Key); p.ownQueue() != "" {
+		if _, _, attempt, _ := keys.Split(p.Key); keys.LockQueueOf(p.Key) != "" {
 			attempts[attempt] = true
 		}
 	}
+
 	for i, p := range places {
-		ownQueue, etcdQueue := p.ownQueue(), p.etcdQueue()
-		if p.State != Waiting || ownQueue == "" && etcdQueue == nil {
+		ownQueue, etcdQueue := keys.LockQueueOf(p.Key), p.etcdQueue()
+		isOfLock := ownQueue != "" || etcdQueue != nil
+		if p.State != Waiting || !isOfLock {
 			continue
 		}
 		if etcdQueue != nil && etcds.ahead(p, etcdQueue) != nil {
 			continue
 		}
+
 		var ahead *mvccpb.KeyValue
 		if ownQueue != "" {
 			ahead = own.ahead(p, ownQueue)
@@ -106,9 +105,9 @@ func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
 	}
 }
 
-// confirmHolders corrects the holders that markHolders has found for a name, by the other keys in etcd's queue as of a
+// ConfirmHolders corrects the holders that markHolders has found for a name, by the other keys in etcd's queue as of a
 // revision. Then it sorts the places again.
-func confirmHolders(ctx context.Context, read txn.Reader, name string, places []Place, at int64) error {
+func ConfirmHolders(ctx context.Context, read txn.Reader, name string, places []Place, at int64) error {
 	var holders []*Place
 	var newest, newestInBoth int64
 	for i, p := range places {
@@ -122,42 +121,47 @@ func confirmHolders(ctx context.Context, read txn.Reader, name string, places []
 	if len(holders) == 0 {
 		return nil
 	}
-	kvs, complete, err := readEtcdQueue(ctx, read, keys.EtcdPath(name), at, newest, func(kvs []*mvccpb.KeyValue) bool {
+
+	kvs, complete, err := readEtcdKeysUntil(ctx, read, keys.EtcdPath(name), at, newest, func(kvs []*mvccpb.KeyValue) bool {
 		found := newOldestKeys(kvs)
 		return !slices.ContainsFunc(holders, func(p *Place) bool { return found.ahead(*p, p.etcdQueue()) == nil })
 	})
 	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return err
 	}
+
+	// Only a second read tells which keys are contenders, and only a lock in both layouts needs to know.
 	older := slices.DeleteFunc(slices.Clone(kvs), func(kv *mvccpb.KeyValue) bool { return kv.CreateRevision >= newestInBoth })
-	contenders, err := readContenders(ctx, read, keys.EtcdPath(name), older, at)
+	contenders, err := ReadContenders(ctx, read, keys.EtcdPath(name), older, at)
 	if err != nil {
 		return err
 	}
+
 	found, created := newOldestKeys(slices.Concat(kvs, contenders)), map[int64]bool{}
 	for _, kv := range kvs {
 		created[kv.CreateRevision] = true
 	}
+
 	for _, p := range holders {
 		switch ahead := found.ahead(*p, p.etcdQueue()); {
 		case ahead != nil:
 			p.block(name, string(ahead.Key))
 		case !complete:
 			p.State = Unknown
-		case p.Holder.BothLayouts && !p.outlivesMirror && !created[p.Revision]: // it has ended with its key in etcd's layout
+		case p.Holder.BothLayouts && !p.OutlivesMirror && !created[p.Revision]: // it has ended with its key in etcd's layout
 			p.State = Delayed
 		}
 	}
-	sortPlaces(places)
+	Sort(places)
 	return nil
 }
 
-// stateInEtcdQueue returns the state of a place that is first in the queue of recipes, by the keys in etcd's queue.
-func stateInEtcdQueue(ctx context.Context, read txn.Reader, p Place, at int64) (State, error) {
+// StateInEtcdQueue returns the state of a place that is first in the queue of recipes, by the keys in etcd's queue.
+func StateInEtcdQueue(ctx context.Context, read txn.Reader, p Place, at int64) (string, error) {
 	path, _, _, _ := keys.Split(p.Key)
-	p.State, p.order = Holding, p.Revision
+	p.State, p.Order = Holding, p.Revision
 	places := []Place{p}
-	err := confirmHolders(ctx, read, keys.Name(path), places, at)
+	err := ConfirmHolders(ctx, read, keys.Name(path), places, at)
 	return places[0].State, err
 }
 
@@ -166,37 +170,7 @@ func stateInEtcdQueue(ctx context.Context, read txn.Reader, p Place, at int64) (
 func (p *Place) block(name, key string) {
 	p.State, p.BlockedBy = Waiting, key
 	_, _, attempt, _ := keys.SplitEtcd(p.Key)
-	if isEtcdLock(*p) && attempt != "" && !(keys.EtcdQueue{Path: keys.EtcdPath(name)}).Covers(key) {
+	if p.IsEtcds() && attempt != "" && !(keys.EtcdQueue{Path: keys.EtcdPath(name)}).Covers(key) {
 		p.State = Unknown
 	}
-}
-
-// lastEtcdPage bounds readEtcdQueue: its pages double up to this size, so it reads about twice as many keys at most.
-const lastEtcdPage = 8192
-
-// readEtcdQueue reads the keys below a path in etcd's layout, without values, as of the revision at and up to the
-// create revision newest; 0 means all. Of the keys below a longer name it returns some, but at least one. It stops
-// early if the keys so far are enough, or too many: then complete is false.
-func readEtcdQueue(
-	ctx context.Context, read txn.Reader, path string, at, newest int64, enough func([]*mvccpb.KeyValue) bool,
-) (kvs []*mvccpb.KeyValue, complete bool, err error) {
-	from := path
-	for limit := int64(etcdPage); limit <= lastEtcdPage && !enough(kvs); limit *= 2 {
-		resp, err := read(ctx, clientv3.OpGet(from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(path)), clientv3.WithKeysOnly(),
-			clientv3.WithLimit(limit), clientv3.WithRev(at), clientv3.WithMaxCreateRev(newest)))
-		if err != nil {
-			return nil, false, err
-		}
-		page := resp.Responses[0].GetResponseRange()
-		kvs = append(kvs, page.GetKvs()...)
-		if !page.GetMore() {
-			return kvs, true, nil
-		}
-		last := string(kvs[len(kvs)-1].Key)
-		from = last + "\x00"
-		if longer, _, isBelow := strings.Cut(last[len(path):], "/"); isBelow {
-			from = clientv3.GetPrefixRangeEnd(keys.EtcdPath(path + longer))
-		}
-	}
-	return kvs, false, nil
 }

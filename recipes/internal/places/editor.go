@@ -1,4 +1,4 @@
-package recipes
+package places
 
 import (
 	"context"
@@ -17,34 +17,37 @@ import (
 //
 //	tombstone           is kept for keepSeconds: see removeKeys
 //	request to release  appears for a moment below the holder's key, and is kept as a note: see askWithoutLease
-//	leadership          is offered to the candidate, which takes it with its own lease: see transfer.go
+//	leadership          is offered to the candidate, which takes it with its own lease: see Leadership.Transfer in package recipes
 
 // keepSeconds is how long a tombstone or a note lasts that cannot end with its attempt's lease. An owner that has stopped
-// loses that lease within MaxTTLSeconds. One that runs learns of its loss, and when it releases an entry whose creation
+// loses that lease within a day, the longest TTL. One that runs learns of its loss, and when it releases an entry whose creation
 // may still be on its way, it moves the tombstone to its own lease.
-const keepSeconds = 2 * MaxTTLSeconds
+const keepSeconds = 2 * 24 * 60 * 60
+
+// ErrGone says that a place does not exist any more.
+var ErrGone = errors.New("recipes: queue entry deleted")
 
 var errNoLeases = errors.New("recipes: this needs a lease; pass a *clientv3.Client instead of its KV")
 
-// thirdParty changes the places of other clients.
-type thirdParty struct {
-	send   txn.Sender
-	client *clientv3.Client // for leases; nil if the caller has given only a KV
+// Editor changes the places of other clients.
+type Editor struct {
+	Send   txn.Sender
+	Client *clientv3.Client // for leases; nil if the caller has given only a KV
 }
 
-// newThirdParty returns a thirdParty that sends as Hedge does.
-func newThirdParty(kv clientv3.KV) thirdParty {
+// NewEditor returns a Editor that hedges its requests.
+func NewEditor(kv clientv3.KV) Editor {
 	client, _ := kv.(*clientv3.Client)
-	return thirdParty{send: txn.Hedged(kv), client: client}
+	return Editor{Send: txn.Hedged(kv), Client: client}
 }
 
-// grant returns a new lease that nobody renews.
-func (t thirdParty) grant(ctx context.Context, ttlSeconds int64) (clientv3.LeaseID, error) {
-	if t.client == nil || t.client.Lease == nil {
+// Grant returns a new lease that nobody renews.
+func (e Editor) Grant(ctx context.Context, ttlSeconds int64) (clientv3.LeaseID, error) {
+	if e.Client == nil || e.Client.Lease == nil {
 		return clientv3.NoLease, errNoLeases
 	}
-	granted, err := Hedge(coordv1.WithReserve(ctx), t.client, func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
-		return t.client.Grant(ctx, ttlSeconds)
+	granted, err := txn.Hedge(coordv1.WithReserve(ctx), e.Client, func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
+		return e.Client.Grant(ctx, ttlSeconds)
 	})
 	if err != nil {
 		return clientv3.NoLease, err
@@ -52,26 +55,26 @@ func (t thirdParty) grant(ctx context.Context, ttlSeconds int64) (clientv3.Lease
 	return granted.ID, nil
 }
 
-// revoke ends a lease of grant, even if ctx has ended. If that fails, the lease expires.
-func (t thirdParty) revoke(ctx context.Context, lease clientv3.LeaseID) {
+// revoke ends a lease of Grant, even if ctx has ended. If that fails, the lease expires.
+func (e Editor) revoke(ctx context.Context, lease clientv3.LeaseID) {
 	ctx, cancel := contexts.ForCleanup(ctx)
 	defer cancel()
-	_, _ = Hedge(ctx, t.client, func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
-		return t.client.Revoke(ctx, lease)
+	_, _ = txn.Hedge(ctx, e.Client, func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
+		return e.Client.Revoke(ctx, lease)
 	})
 }
 
-// expireLater gives a lease of keepSeconds to a key that was put without one. In this order, a call that is refused
+// ExpireLater gives a lease of keepSeconds to a key that was put without one. In this order, a call that is refused
 // leaves no lease behind, and one that fails here leaves only a small key that keeps nobody out.
-func (t thirdParty) expireLater(ctx context.Context, key string) {
+func (e Editor) ExpireLater(ctx context.Context, key string) {
 	ctx, cancel := contexts.ForCleanup(ctx)
 	defer cancel()
-	lease, err := t.grant(ctx, keepSeconds)
+	lease, err := e.Grant(ctx, keepSeconds)
 	if err != nil {
 		return
 	}
 
-	_, _, _ = t.send(coordv1.WithReserve(ctx), txn.Txn{
+	_, _, _ = e.Send(coordv1.WithReserve(ctx), txn.Txn{
 		If: []clientv3.Cmp{
 			txn.Exists(key),
 			clientv3.Compare(clientv3.LeaseValue(key), "=", clientv3.NoLease),

@@ -1,4 +1,10 @@
-package recipes
+// Package services keeps the records of elected systemd services, for lock-leader@.service and the tools that show it.
+//
+// A service is an election that remembers its candidates, so that a machine that is down, and a service without a leader, show
+// up as such.
+//
+// This package is not meant for users, and may change in any release.
+package services
 
 import (
 	"cmp"
@@ -13,36 +19,40 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/internal/export"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/places"
+	"github.com/coordd/coordd/recipes/internal/scan"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Service is the state of an election whose candidates have enrolled, as lock-leader@.service does. See [Candidacy].
 type Service struct {
-	Name       string             `json:"name"`
-	Leader     *Place             `json:"leader"`  // nil: there is none
-	Waiting    []Place            `json:"waiting"` // in the order of their turns
-	Candidates []ServiceCandidate `json:"candidates"`
+	Name       string          `json:"name"`
+	Leader     *recipes.Place  `json:"leader"`  // nil: there is none
+	Waiting    []recipes.Place `json:"waiting"` // in the order of their turns
+	Candidates []Candidate     `json:"candidates"`
 }
 
-// ServiceCandidate is a machine that has enrolled for a service.
-type ServiceCandidate struct {
+// Candidate is a machine that has enrolled for a service.
+type Candidate struct {
 	Host      string `json:"host"`
 	MachineID string `json:"machine_id"`
 	// IsReady says that it leads or would lead at once, and has not begun to stop. Otherwise it is down, or Note says why.
 	IsReady bool             `json:"ready"`
 	Lease   clientv3.LeaseID `json:"lease,omitempty"` // of its last session
 	// RunningSince is when it has last found the service running as the leader, by its own clock. It is zero before that.
-	RunningSince time.Time     `json:"running_since,omitzero"`
-	Note         string        `json:"note,omitempty"`
-	Report       ServiceReport `json:"report,omitzero"`
+	RunningSince time.Time `json:"running_since,omitzero"`
+	Note         string    `json:"note,omitempty"`
+	Report       Report    `json:"report,omitzero"`
 
 	id              string
 	enrolled, ready *mvccpb.KeyValue
 }
 
-// ServiceReport is what a candidate has found on its machine. The texts are other people's, and empty if nothing is wrong.
-type ServiceReport struct {
+// Report is what a candidate has found on its machine. The texts are other people's, and empty if nothing is wrong.
+type Report struct {
 	Unit     string `json:"unit,omitempty"`   // of systemd, such as scheduler.service
 	IsMasked bool   `json:"masked,omitempty"` // an operator keeps the machine out of the election
 	// Failure says why the service does not work on this machine, or did not at the last try. It lasts until any machine runs it.
@@ -68,13 +78,13 @@ type ServiceReport struct {
 }
 
 // WhyNotReady returns the note of a candidate that is not ready or, without one, the likely causes. The note is other people's text.
-func (c ServiceCandidate) WhyNotReady() string {
+func (c Candidate) WhyNotReady() string {
 	return cmp.Or(c.Note, "down, cut off, or lock-leader@ is stopped")
 }
 
 // Leading returns the candidate that leads, or nil. A leader that has not enrolled is no candidate.
-func (s *Service) Leading() *ServiceCandidate {
-	at := slices.IndexFunc(s.Candidates, func(c ServiceCandidate) bool { return s.Leader != nil && c.Lease == s.Leader.Lease })
+func (s *Service) Leading() *Candidate {
+	at := slices.IndexFunc(s.Candidates, func(c Candidate) bool { return s.Leader != nil && c.Lease == s.Leader.Lease })
 	if at < 0 {
 		return nil
 	}
@@ -83,9 +93,9 @@ func (s *Service) Leading() *ServiceCandidate {
 
 // WaitingForEtcd returns the candidate that has won among the candidates, and leads once etcd's clients have no older key
 // below <name>/. It is one of Waiting. If there is none, it returns nil.
-func (s *Service) WaitingForEtcd() *Place {
+func (s *Service) WaitingForEtcd() *recipes.Place {
 	for i, p := range s.Waiting {
-		if _, dir, _, _ := keys.Split(p.Key); dir == keys.HoldersDir && p.State == Waiting {
+		if _, dir, _, _ := keys.Split(p.Key); dir == keys.HoldersDir && p.State == recipes.Waiting {
 			return &s.Waiting[i]
 		}
 	}
@@ -101,31 +111,26 @@ func (s *Service) IsDown() bool {
 	return s.Leader == nil
 }
 
-// ListServices returns all services below DefaultElectionPrefix, sorted by name and at one revision. Like [List], it returns
+// List returns all services below recipes.DefaultElectionPrefix, sorted by name and at one revision. It returns
 // those that the user may read.
-func ListServices(ctx context.Context, kv clientv3.KV) (all []Service, err error) {
-	kvs, _, err := newLister(ctx, kv).keysBelow(ctx, DefaultElectionPrefix)
+func List(ctx context.Context, kv clientv3.KV) (all []Service, err error) {
+	kvs, _, err := scan.New(ctx, kv).KeysBelow(ctx, recipes.DefaultElectionPrefix)
 	if err != nil {
 		return nil, err
 	}
-	for len(kvs) > 0 {
-		escaped, _, _ := strings.Cut(string(kvs[0].Key[len(DefaultElectionPrefix)+1:]), "/")
-		path, n := DefaultElectionPrefix+"/"+escaped, 1
-		for n < len(kvs) && strings.HasPrefix(string(kvs[n].Key), path+"/") {
-			n++
-		}
-		if s := serviceOf(path, kvs[:n]); len(s.Candidates) > 0 {
+
+	for path, kvs := range scan.Directories(recipes.DefaultElectionPrefix+"/", kvs) {
+		if s := serviceOf(path, kvs); len(s.Candidates) > 0 {
 			all = append(all, s)
 		}
-		kvs = kvs[n:]
 	}
 	slices.SortFunc(all, func(a, b Service) int { return cmp.Compare(a.Name, b.Name) })
 	return all, nil
 }
 
-// ReadService returns one service, linearizably. An unknown one has no candidates.
-func ReadService(ctx context.Context, kv clientv3.KV, name string) (Service, error) {
-	path, err := keys.Path(DefaultElectionPrefix, name)
+// Read returns one service, linearizably. An unknown one has no candidates.
+func Read(ctx context.Context, kv clientv3.KV, name string) (Service, error) {
+	path, err := keys.Path(recipes.DefaultElectionPrefix, name)
 	if err != nil {
 		return Service{}, err
 	}
@@ -142,21 +147,22 @@ func readService(ctx context.Context, read txn.Reader, path string) (Service, er
 
 // serviceOf makes a service from the sorted keys below its path.
 func serviceOf(path string, kvs []*mvccpb.KeyValue) Service {
-	s := Service{Name: keys.Name(path), Waiting: []Place{}, Candidates: []ServiceCandidate{}}
-	for _, p := range buildPlaces(kvs, nil) {
-		if p.State == Holding {
+	s := Service{Name: keys.Name(path), Waiting: []recipes.Place{}, Candidates: []Candidate{}}
+	for _, p := range export.Places(places.Build(kvs, nil)) {
+		if p.State == recipes.Holding {
 			s.Leader = &p
 		} else {
 			s.Waiting = append(s.Waiting, p)
 		}
 	}
+
 	ready := map[string]*mvccpb.KeyValue{}
 	for _, kv := range slices.Backward(kvs) { // the ready keys sort last
 		if id, ok := strings.CutPrefix(string(kv.Key), path+keys.ReadyDir); ok {
 			ready[id] = kv
 		}
 		if id, ok := strings.CutPrefix(string(kv.Key), path+keys.EnrolledDir); ok {
-			var c ServiceCandidate
+			var c Candidate
 			_ = json.Unmarshal(kv.Value, &c) // a damaged record still counts, and can be forgotten
 			c.Host = cmp.Or(c.Host, id)
 			c.id, c.enrolled, c.ready, c.IsReady = id, kv, ready[id], ready[id] != nil
@@ -167,12 +173,12 @@ func serviceOf(path string, kvs []*mvccpb.KeyValue) Service {
 	return s
 }
 
-// ErrCandidateIsReady is the error of [ForgetCandidate] for a machine that takes part in the election.
+// ErrCandidateIsReady is the error of [Forget] for a machine that takes part in the election.
 var ErrCandidateIsReady = errors.New("recipes: the candidate is ready")
 
-// ForgetCandidate removes a candidate, as [ReadService] has returned it. A service ends with its last candidate. A machine that
+// Forget removes a candidate, as [Read] has returned it. A service ends with its last candidate. A machine that
 // still runs enrolls again when it is ready.
-func ForgetCandidate(ctx context.Context, kv clientv3.KV, c ServiceCandidate) error {
+func Forget(ctx context.Context, kv clientv3.KV, c Candidate) error {
 	if c.enrolled == nil {
 		return errors.New("recipes: the candidate was not read from the store")
 	}
