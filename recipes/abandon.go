@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/internal/txn"
+	"github.com/coordd/coordd/recipes/internal/watch"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -33,18 +34,18 @@ func (w *waiter) giveUp(ctx context.Context, err error) error {
 // end of the session removes the entry too, unless the lease belongs to another program.
 func (e *entry) abandon() {
 	e.cancel(ErrUnlocked)
-	if !e.mayExist() || e.session.borrowed {
+	if !e.mayExist() || e.session.kind.sharesAttempts() {
 		return
 	}
 	tried, tell := context.WithTimeout(context.WithoutCancel(e.session.ctx), abandonTimeout)
 	defer tell()
-	if e.session.attached {
+	if e.session.kind.servesOneCall() {
 		if e.revision != 0 { // else the lease's next attempt joins a remaining key
 			_, _ = e.remove(tried)
 		}
 		return
 	}
-	e.session.spawn(func() {
+	e.session.tasks.Go(func() {
 		defer tell()
 		if !e.tryRemove() {
 			e.keepRemoving(e.remove, tell)
@@ -70,7 +71,7 @@ func (e *entry) tryRemove() (gone bool) {
 	there := txn.Exists(e.key)
 	period := e.session.ttl / 3
 	for waited := time.Duration(0); waited < maxCheckInterval; waited += period {
-		removed, err := e.session.applyIf(e.session.ctx, there, e.deletes()...)
+		removed, err := txn.Applied(e.session.store.commit(e.session.ctx, txn.When(there, e.deletes()...)))
 		if removed || sent == nil || err != nil && !txn.IsDenied(err) { // a denial probably awaits the creation too
 			return removed
 		}
@@ -94,8 +95,8 @@ func (e *entry) tryRemove() (gone bool) {
 // more rarely, until the store confirms that e is gone or was never there. If e may return, it goes on until the session
 // ends. It calls tried after the first try.
 func (e *entry) keepRemoving(remove removeFunc, tried func()) {
-	for backoff := rewatchDelay; ; backoff = min(2*backoff, e.session.ttl/3) {
-		err := e.session.try(e.session.ctx, func(ctx context.Context) error {
+	for backoff := watch.RetryDelay; ; backoff = min(2*backoff, e.session.ttl/3) {
+		err := e.session.store.try(e.session.ctx, func(ctx context.Context) error {
 			_, err := remove(ctx)
 			return err
 		})
@@ -118,10 +119,10 @@ func (e *entry) wasDenied() bool {
 	}
 
 	s, exists := e.session, false
-	err := s.try(s.ctx, func(ctx context.Context) error {
+	err := s.store.try(s.ctx, func(ctx context.Context) error {
 		if e.ambiguous() && !e.inEtcdLayout() {
-			bury := txn.Txn{Then: []clientv3.Op{s.put(e.tombstone(), "")}}
-			if _, err := s.hedged(coordv1.WithReserve(ctx), bury); err != nil && !txn.IsDenied(err) {
+			bury := txn.Txn{Then: []clientv3.Op{s.put(e.tombstone(), "")}, Urgent: true}
+			if _, _, err := s.store.send(coordv1.WithReserve(ctx), bury); err != nil && !txn.IsDenied(err) {
 				return err
 			}
 		}

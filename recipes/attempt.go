@@ -62,7 +62,7 @@ func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err erro
 			if errors.Is(err, ErrKeyDeleted) { // it has its tombstone
 				was = Released
 				s := a.of.session
-				return removeMirror(ctx, s.sendUntilAnswered, a.of.path, a.of.attempt, s.lease)
+				return removeMirror(ctx, s.store.persistent(), a.of.path, a.of.attempt, s.lease)
 			}
 			if err != nil {
 				return err
@@ -86,7 +86,7 @@ func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err erro
 }
 
 func (s sighting) removeIfUnchanged(ctx context.Context) (removed bool, err error) {
-	err = s.session.retry(ctx, func(ctx context.Context) error {
+	err = s.session.store.repeat(ctx, func(ctx context.Context) error {
 		resp, _, err := s.commitRemoval(ctx, txn.Txn{If: s.still, Then: s.deletes()})
 		if storeerr.Is(err, rpctypes.ErrPermissionDenied) && s.state == Released && s.mirror != "" {
 			// A user without permissions for etcd's layout has left no key there.

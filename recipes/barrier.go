@@ -61,7 +61,7 @@ func (b *Barrier) flagKey() flagKey { return flagKey{b.session, b.path + keys.Cl
 // After any other error the barrier may be closed, or may close later. A Release that succeeds rules out both.
 func (b *Barrier) Hold(ctx context.Context) error {
 	return b.do(ctx, "hold", func(ctx context.Context) error {
-		value := keys.JSON(keys.ClosedValue{Attempt: keys.NewAttempt(), Holder: json.RawMessage(b.session.holder(b.reason).String())})
+		value := keys.JSON(keys.ClosedValue{Attempt: keys.NewAttempt(), Holder: json.RawMessage(holderOf(b.session, b.reason).String())})
 		found, err := b.flagKey().set(coordv1.WithReserve(ctx), value, b.options...) // a full store must not keep a barrier open
 		if err == nil && string(found.Value) != value {
 			return ErrLocked
@@ -81,13 +81,13 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	return b.do(ctx, "wait at", func(ctx context.Context) error {
 		key := b.flagKey().key
 		poll := func(ctx context.Context) (revision int64, open bool, err error) {
-			resp, err := b.session.read(ctx, clientv3.OpGet(key))
+			resp, err := b.session.store.read(ctx, clientv3.OpGet(key))
 			if err != nil {
 				return 0, false, err
 			}
 			return resp.Header.Revision, len(txn.Key(resp, 0).GetValue()) == 0, nil
 		}
-		return b.session.follow(ctx, key, poll, func(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
+		return b.session.watches.Follow(ctx, key, poll, func(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
 			return slices.ContainsFunc(changes, func(ev *clientv3.Event) bool { return len(ev.Kv.Value) == 0 }), nil
 		})
 	})

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 func (f *fixture) barrier(s *Session, name string) *Barrier {
@@ -52,7 +53,7 @@ func TestBarrierShowsItsHolder(t *testing.T) {
 	if err := b.Hold(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	found, err := f.session.get(t.Context(), b.flagKey().key)
+	found, err := txn.ReadKey(t.Context(), f.session.store.read, b.flagKey().key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,14 +114,14 @@ func TestBarrierLateDuplicates(t *testing.T) {
 				f.Fatal(err)
 			}
 			late.arrive(f)
-			if found, err := f.session.get(f.Context(), b.flagKey().key); err != nil || len(found.GetValue()) == 0 {
+			if found, err := txn.ReadKey(f.Context(), f.session.store.read, b.flagKey().key); err != nil || len(found.GetValue()) == 0 {
 				f.Fatalf("a late request opened the barrier: %v", err)
 			}
 			if err := b.Release(f.Context()); err != nil {
 				f.Fatal(err)
 			}
 			late.arrive(f)
-			if found, err := f.session.get(f.Context(), b.flagKey().key); err != nil || len(found.GetValue()) > 0 {
+			if found, err := txn.ReadKey(f.Context(), f.session.store.read, b.flagKey().key); err != nil || len(found.GetValue()) > 0 {
 				f.Fatalf("a late request closed the barrier: %v", err)
 			}
 		}

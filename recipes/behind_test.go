@@ -257,7 +257,7 @@ func TestTriesDoNotStayAtOneMember(t *testing.T) {
 			return nil
 		}))
 	tries := 0
-	err := openSession(t, c, 60).retry(context.WithValue(t.Context(), played{}, true), func(ctx context.Context) error {
+	err := openSession(t, c, 60).store.repeat(context.WithValue(t.Context(), played{}, true), func(ctx context.Context) error {
 		if tries++; tries > enough {
 			t.Fatalf("%d tries in a row have gone to the frozen member", enough)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/places"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // putKeys puts plain keys.
@@ -174,7 +175,7 @@ func TestWaiterBehindAForeignKey(t *testing.T) {
 		if standing, _, err := f.claimOf(token, name).Standing(ctx); err != nil || standing != Stale {
 			f.Errorf("the waiter's token has the standing %v, %v", standing, err)
 		}
-		kv, err := f.session.get(ctx, key)
+		kv, err := txn.ReadKey(ctx, f.session.store.read, key)
 		if err != nil {
 			f.Fatal(err)
 		}

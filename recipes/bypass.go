@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/watch"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -46,6 +48,12 @@ const (
 	maxPollInterval = 30 * time.Second
 )
 
+// bypassState is what the waiters of one session share.
+type bypassState struct {
+	locks   sync.Map // by path: a *bypassLock
+	stalled sync.Map // by lease: a stalledLease
+}
+
 // bypassLock lets only one of a session's waiters for the same object bypass others at a time.
 type bypassLock struct {
 	inUse chan struct{} // has a value while a waiter bypasses others
@@ -62,12 +70,12 @@ func (p *grantRequest) bypass(ctx, callCtx context.Context, others int64) {
 	if !retry.Sleep(ctx, delay) { // most waits are shorter
 		return
 	}
-	shared, _ := p.session.bypassLocks.LoadOrStore(p.path, &bypassLock{inUse: make(chan struct{}, 1)})
+	shared, _ := stateOf[bypassState](p.session).locks.LoadOrStore(p.path, &bypassLock{inUse: make(chan struct{}, 1)})
 	d := shared.(*bypassLock)
 	d.users.Add(1)
 	defer func() {
 		if d.users.Add(-1) == 0 {
-			p.session.bypassLocks.CompareAndDelete(p.path, d)
+			stateOf[bypassState](p.session).locks.CompareAndDelete(p.path, d)
 		}
 	}()
 	for interval := time.Duration(0); retry.Sleep(ctx, interval); {
@@ -100,8 +108,8 @@ func (p *grantRequest) watchFree(ctx, callCtx context.Context) (interval time.Du
 		seen, interval = p.bypassStalled(ctx, callCtx)
 		return seen, interval > 0, nil
 	}
-	_ = p.session.follow(watching, from, poll, nil, clientv3.WithRange(to)) // fails only when watching ends
-	return cmp.Or(interval, rewatchDelay)
+	_ = p.session.watches.Follow(watching, from, poll, nil, clientv3.WithRange(to)) // fails only when watching ends
+	return cmp.Or(interval, watch.RetryDelay)
 }
 
 // bypassStalled grants the request if something is free that nobody ahead takes. It returns the revision that it read
@@ -113,7 +121,7 @@ func (p *grantRequest) bypassStalled(ctx, callCtx context.Context) (seen int64, 
 	for wait := time.Duration(0); retry.Sleep(ctx, wait); {
 		read, err := p.waiting.read(ctx, append(p.granter.reads(), allAhead)...)
 		if err != nil {
-			return seen, rewatchDelay
+			return seen, watch.RetryDelay
 		}
 		seen = read.Header.Revision
 		queue := read.Responses[len(read.Responses)-1].GetResponseRange().GetKvs()
@@ -121,11 +129,11 @@ func (p *grantRequest) bypassStalled(ctx, callCtx context.Context) (seen int64, 
 		case mine && isMine(queue[0]): // this session is first, and alive
 			return seen, 0
 		case mine: // its older waiter is to bypass the others
-			return seen, rewatchDelay
+			return seen, watch.RetryDelay
 		case sessions > nearSessions:
 			return seen, time.Duration(sessions) * farInterval
 		}
-		ahead := p.session.liveWaiters(queue)
+		ahead := liveWaiters(p.session, queue)
 		g, err := p.granter.decide(read.Responses, queuePosition{p.waiting.revision, ahead})
 		switch {
 		case errors.Is(err, errReadMore):
@@ -138,17 +146,17 @@ func (p *grantRequest) bypassStalled(ctx, callCtx context.Context) (seen int64, 
 			continue
 		}
 		for _, kv := range ahead {
-			p.session.stalled.Store(kv.Lease, stalledLease{seen, p.session.now() + p.session.ttl})
+			stateOf[bypassState](p.session).stalled.Store(kv.Lease, stalledLease{seen, p.session.now() + p.session.ttl})
 		}
 		if err = p.writeAsWaiter(callCtx, g); p.granted() {
 			p.waiting.cancel(ErrUnlocked) // ends the wait
 		}
 		if p.granted() || err != nil {
-			return seen, rewatchDelay
+			return seen, watch.RetryDelay
 		}
 		wait = 0
 	}
-	return seen, rewatchDelay
+	return seen, watch.RetryDelay
 }
 
 func countLeases(kvs []*mvccpb.KeyValue) int {
@@ -166,15 +174,21 @@ type stalledLease struct {
 }
 
 // liveWaiters returns the waiters of a queue that may still take their turn. A lease with a newer key than its stall is alive.
-func (s *Session) liveWaiters(queue []*mvccpb.KeyValue) (waiters []*mvccpb.KeyValue) {
+func liveWaiters(s *Session, queue []*mvccpb.KeyValue) (waiters []*mvccpb.KeyValue) {
+	stalled := &stateOf[bypassState](s).stalled
 	for _, kv := range queue {
-		if was, known := s.stalled.Load(kv.Lease); known && (kv.CreateRevision > was.(stalledLease).revision || s.now() > was.(stalledLease).until) {
-			s.stalled.Delete(kv.Lease)
+		value, known := stalled.Load(kv.Lease)
+		if !known {
+			continue
+		}
+		if stall := value.(stalledLease); kv.CreateRevision > stall.revision || s.now() > stall.until {
+			stalled.Delete(kv.Lease)
 		}
 	}
+
 	for _, kv := range queue {
 		isWaiter := !strings.HasSuffix(string(kv.Key), keys.AboutSuffix) && !strings.HasSuffix(string(kv.Key), keys.AskSuffix)
-		if _, stalled := s.stalled.Load(kv.Lease); isWaiter && !stalled {
+		if _, isStalled := stalled.Load(kv.Lease); isWaiter && !isStalled {
 			waiters = append(waiters, kv)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func (s *Session) asReleased(path string) {
 	d := &bypassLock{inUse: make(chan struct{})}
 	d.users.Add(1)
-	s.bypassLocks.Store(path, d)
+	stateOf[bypassState](s).locks.Store(path, d)
 }
 
 // A dead waiter is first, one of an earlier release is next, and a new one is last. The new one does not wait for the
@@ -21,7 +21,7 @@ func TestBypassBesideAnEarlierRelease(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		ctx, s, dead, old := f.Context(), f.semaphore(f.session, 2), openSession(f.T, f.client, 60), openSession(f.T, f.client, 60)
 		all := f.mustHold(s.Acquire(ctx, 2))
-		request := dead.holder("")
+		request := holderOf(dead, "")
 		request.Weight = 1
 		if _, err := f.client.Put(ctx, s.path+keys.QueueDir+keys.NewAttempt(), request.String(), clientv3.WithLease(dead.Lease())); err != nil {
 			f.Fatal(err)

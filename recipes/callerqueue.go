@@ -106,7 +106,7 @@ func (q *callerQueue) lastAnswer() time.Time {
 func (q *callerQueue) lastContact() time.Time {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.waitingIn != nil && q.waitingIn.isConnected() {
+	if q.waitingIn != nil && q.waitingIn.store.isConnected() {
 		return time.Now()
 	}
 	return q.answered

@@ -165,10 +165,10 @@ func acquireInLiveSession(ctx context.Context, sessions *SessionProvider, acquir
 	if err != nil {
 		return nil, err
 	}
-	created := s.created.Load()
+	created := stateOf[createdEntries](s).Load()
 	hold, err := acquire(ctx, s)
 	hasEnded := errors.Is(err, ErrLeaseGone) || errors.Is(err, ErrEpochChanged)
-	if !hasEnded || s.created.Load() > created {
+	if !hasEnded || stateOf[createdEntries](s).Load() > created {
 		return hold, err
 	}
 	s, err = sessions.Session(ctx)

@@ -54,7 +54,7 @@ func (e *Election) campaignInOwnLayout(ctx context.Context, value string, onlyIf
 	l := newLeadership(newHold(h, fence.Exclusive, h.revision, nil), h.lastHeader.Load())
 
 	// Another process may have begun this attempt with another value. The owner of a borrowed session may have proclaimed one.
-	if h.value != value && !e.session.borrowed {
+	if h.value != value && !e.session.kind.sharesAttempts() {
 		if err := l.Proclaim(ctx, value); err != nil {
 			h.abandon()
 			return nil, err
@@ -138,7 +138,7 @@ func (c *campaign) freed() (from, to string) { return c.leaders, clientv3.GetPre
 
 // readAbout returns the about key of a holder's entry, or nil. If that says that there is a leader key, it becomes a part of e.
 func (e *entry) readAbout(ctx context.Context) (*mvccpb.KeyValue, error) {
-	about, err := e.session.get(ctx, e.key+keys.AboutSuffix)
+	about, err := txn.ReadKey(ctx, e.session.store.read, e.key+keys.AboutSuffix)
 	if err == nil && keys.ParseEntryValue(string(about.GetValue())).Mirrored {
 		e.ownLeaderKey()
 	}
@@ -188,9 +188,9 @@ func (c *campaign) finishPending(ctx context.Context, onlyIfFree bool) error {
 
 		stillPending := []clientv3.Cmp{h.guard(), txn.Unchanged(about), txn.CreatedAt(h.mirror, key.GetCreateRevision())}
 		if key == nil {
-			_, err = c.session.applyHedged(ctx, stillPending, c.session.put(h.mirror, h.value))
+			_, err = c.session.store.commit(ctx, txn.Urgent(stillPending, c.session.put(h.mirror, h.value)))
 		} else if err = c.awaitEtcdCandidates(ctx, key, onlyIfFree); err == nil {
-			_, err = c.session.applyHedged(ctx, stillPending, c.session.put(string(about.Key), withoutPending(about)))
+			_, err = c.session.store.commit(ctx, txn.Urgent(stillPending, c.session.put(string(about.Key), withoutPending(about))))
 		}
 
 		// If the leader key was deleted during the wait, the candidate queues again. The next read reports any other loss.
@@ -237,7 +237,7 @@ func (c *campaign) sweepLeaderKeys(ctx context.Context) error {
 		}
 
 		hasEnded := txn.Exists(keys.Tombstone(c.path, key[len(prefix):]))
-		if _, err := c.session.applyHedged(ctx, []clientv3.Cmp{h.guard(), hasEnded}, clientv3.OpDelete(key)); err != nil {
+		if _, err := c.session.store.commit(ctx, txn.Urgent([]clientv3.Cmp{h.guard(), hasEnded}, clientv3.OpDelete(key))); err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/coordd/coordd/recipes/connection"
 	"github.com/coordd/coordd/recipes/credentials"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // Connect returns a client for the credentials in dir, which `coordctl credentials new` has made. It waits until it has logged
@@ -36,4 +37,13 @@ func Connect(ctx context.Context, dir string) (*clientv3.Client, error) {
 			"call connection.Open(ctx, %#v, connection.Identity{}): %w", strings.Split(dir, ","), err)
 	}
 	return client, err
+}
+
+// Hedge sends a request of your own so that no degraded member stops it. If the client has several endpoints, Hedge calls
+// send again while earlier calls are unanswered, or when a member is unavailable or busy. It returns the first answer, after it
+// has cancelled the other calls and they have returned.
+//
+// The request must be safe to repeat: the store can apply each copy, also after Hedge has returned.
+func Hedge[T any](ctx context.Context, client *clientv3.Client, send func(context.Context) (T, error)) (T, error) {
+	return txn.Hedge(ctx, client, send)
 }

@@ -108,7 +108,7 @@ func TestD5LostConnectionsAreNeverSuccess(t *testing.T) {
 	f.awaitQueue(m, 2)
 	for range 3 {
 		proxy.reset()
-		if err := other.retry(t.Context(), func(ctx context.Context) error {
+		if err := other.store.repeat(t.Context(), func(ctx context.Context) error {
 			_, err := other.client.Get(ctx, "/")
 			return err
 		}); err != nil {

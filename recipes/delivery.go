@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -67,7 +66,7 @@ func (d *Delivery) Ack(ctx context.Context) error {
 		If: []clientv3.Cmp{e.guard()}, Then: append(e.deletes(), clientv3.OpDelete(item)),
 		Else: []clientv3.Op{clientv3.OpGet(item, clientv3.WithKeysOnly())},
 	}
-	err := e.session.retry(ctx, func(ctx context.Context) error {
+	err := e.session.store.repeat(ctx, func(ctx context.Context) error {
 		resp, earlier, err := e.commitRemoval(ctx, ack)
 		switch {
 		case err != nil || resp.Succeeded:
@@ -77,7 +76,7 @@ func (d *Delivery) Ack(ctx context.Context) error {
 		}
 		return e.lost()
 	})
-	e.session.claimed.Delete(d)
+	e.session.cleanups.Delete(d)
 	if err != nil || e.mayReturn() {
 		e.abandon()
 	}
@@ -97,16 +96,16 @@ func (d *Delivery) interrupted() bool {
 	return errors.Is(cause, context.Canceled) && !(limited && cause == context.Canceled) //nolint:errorlint // a wrapped one is a cause that the caller gave
 }
 
-// returnInterrupted gives back the items that interrupted consumers still have when the session closes.
-func (s *Session) returnInterrupted(ctx context.Context) {
-	for d := range s.claimed.Range {
-		if d := d.(*Delivery); d.interrupted() {
-			_ = s.untilAnswered(ctx, func(ctx context.Context) error {
-				_, err := d.requeue(ctx)
-				return err
-			}) // after an error, the end of the lease gives the item back, and the claim counts
-		}
+// returnIfInterrupted gives back the item of an interrupted consumer when its session closes. After an error, the end of the
+// lease gives the item back, and the claim counts.
+func (d *Delivery) returnIfInterrupted(ctx context.Context) {
+	if !d.interrupted() {
+		return
 	}
+	_ = d.entry.session.store.repeatWhileAway(ctx, func(ctx context.Context) error {
+		_, err := d.requeue(ctx)
+		return err
+	})
 }
 
 // requeue is the removeFunc of a claim. If there is no space to move the item, it stays at its position in the queue.
@@ -124,7 +123,7 @@ func (d *Delivery) requeue(ctx context.Context) (held bool, err error) {
 		return held, err
 	}
 	if held, err = d.leaveInPlace(ctx, delay); err == nil {
-		d.entry.session.claimed.Delete(d)
+		d.entry.session.cleanups.Delete(d)
 	}
 	return held, err
 }
@@ -188,7 +187,7 @@ func (d *Delivery) move(ctx context.Context, delay clientv3.LeaseID) (held bool,
 			return false, err
 		}
 		if resp.Succeeded || txn.Key(resp, 0).GetCreateRevision() != e.revision { // else another item was put meanwhile
-			e.session.claimed.Delete(d)
+			e.session.cleanups.Delete(d)
 			return resp.Succeeded || earlier, nil
 		}
 	}
@@ -200,8 +199,6 @@ func (q *Queue) delay(ctx context.Context) (clientv3.LeaseID, error) {
 	if q.retryDelay == 0 {
 		return clientv3.NoLease, nil
 	}
-	granted, err := hedge(ctx, q.session, func(ctx context.Context, _ bool) (*pb.LeaseGrantResponse, error) {
-		return q.session.leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(math.Ceil(q.retryDelay.Seconds()))})
-	})
-	return clientv3.LeaseID(granted.GetID()), clientv3.ContextError(ctx, err)
+	granted, err := q.session.grantLease(ctx, int64(math.Ceil(q.retryDelay.Seconds())), always)
+	return clientv3.LeaseID(granted.GetID()), err
 }

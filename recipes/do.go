@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/contexts"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // do runs f while it holds what acquire returns. See Mutex.Do.
@@ -64,7 +65,7 @@ func nestedIn(ctx context.Context) []*Hold {
 
 // nestedOn returns those holds of the enclosing calls of do that match and that the store of s has too. Names do not
 // tell: another cluster, or another namespace of one cluster, has other locks with the same names.
-func (s *Session) nestedOn(ctx context.Context, match func(*Hold) bool) (held []*Hold, err error) {
+func nestedOn(ctx context.Context, s *Session, match func(*Hold) bool) (held []*Hold, err error) {
 	if len(nestedIn(ctx)) == 0 {
 		return nil, nil
 	}
@@ -77,7 +78,7 @@ func (s *Session) nestedOn(ctx context.Context, match func(*Hold) bool) (held []
 		}
 		there := hold.entry.session == s
 		if !there { // an attempt's key is unique
-			if there, err = s.applyIf(ctx, hold.Guard()); err != nil {
+			if there, err = txn.Applied(s.store.commit(ctx, txn.When(hold.Guard()))); err != nil {
 				return nil, err
 			}
 		}
@@ -91,7 +92,7 @@ func (s *Session) nestedOn(ctx context.Context, match func(*Hold) bool) (held []
 // checkNested returns ErrAlreadyHeld if an enclosing do holds the lock, in a mode that excludes this one: the caller
 // would wait for itself. reading reports that an enclosing do shares the lock with this reader.
 func (l *lock) checkNested(ctx context.Context, mode fence.Mode) (reading bool, err error) {
-	held, err := l.session.nestedOn(ctx, func(hold *Hold) bool { return hold.lock != nil && l.sharesQueue(hold.lock) })
+	held, err := nestedOn(ctx, l.session, func(hold *Hold) bool { return hold.lock != nil && l.sharesQueue(hold.lock) })
 	if err != nil {
 		return false, err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -76,7 +77,7 @@ func NewDoubleBarrier(s *Session, name string, parties int, o *DoubleBarrierOpti
 func (b *DoubleBarrier) Enter(ctx context.Context) (round *Round, err error) {
 	attempt := keys.NewAttempt()
 	err = b.do(ctx, "enter", func(ctx context.Context) (err error) {
-		if b.session.resumed {
+		if b.session.kind.inheritsKeys() {
 			round, err = b.resume(ctx)
 		}
 		for err == nil && round == nil {
@@ -100,9 +101,12 @@ func (b *DoubleBarrier) enter(ctx context.Context, attempt string) (*Round, erro
 	return r.await(ctx)
 }
 
+// resumedParties has the keys of the parties from before the resumption of a session that Enter has continued.
+type resumedParties struct{ sync.Map }
+
 // resume continues with a party that entered before the session was resumed, and returns nil if there is none.
 func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
-	resp, err := b.session.read(ctx, clientv3.OpGet(b.roundKey()), clientv3.OpGet(b.rounds(), clientv3.WithPrefix()))
+	resp, err := b.session.store.read(ctx, clientv3.OpGet(b.roundKey()), clientv3.OpGet(b.rounds(), clientv3.WithPrefix()))
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +117,7 @@ func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
 		if err != nil || !isMember || kv.Lease != int64(b.session.lease) || kv.CreateRevision > b.session.epoch.ReadAt {
 			continue
 		}
-		if _, taken := b.session.parties.LoadOrStore(string(kv.Key), true); taken {
+		if _, taken := stateOf[resumedParties](b.session).LoadOrStore(string(kv.Key), true); taken {
 			continue
 		}
 		r := b.newRound(generation, attempt)
@@ -130,8 +134,11 @@ func (b *DoubleBarrier) resume(ctx context.Context) (*Round, error) {
 // just ended.
 func (b *DoubleBarrier) gather(ctx context.Context, attempt string) (*Round, error) {
 	key, value := b.roundKey(), strconv.Itoa(b.parties)
-	resp, err := b.session.transact(ctx, []clientv3.Cmp{txn.Absent(key)},
-		[]clientv3.Op{clientv3.OpPut(key, value)}, []clientv3.Op{clientv3.OpGet(key)})
+	resp, err := b.session.store.commit(ctx, txn.Txn{
+		If:   []clientv3.Cmp{txn.Absent(key)},
+		Then: []clientv3.Op{clientv3.OpPut(key, value)},
+		Else: []clientv3.Op{clientv3.OpGet(key)},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +160,7 @@ func (b *DoubleBarrier) rounds() string { return b.path + keys.RoundsDir }
 
 // sweep deletes the remaining keys of rounds whose parties all died. The party that creates a round calls it.
 func (b *DoubleBarrier) sweep(ctx context.Context) error {
-	resp, err := b.session.read(ctx, clientv3.OpGet(b.rounds(), clientv3.WithPrefix(), clientv3.WithKeysOnly()))
+	resp, err := b.session.store.read(ctx, clientv3.OpGet(b.rounds(), clientv3.WithPrefix(), clientv3.WithKeysOnly()))
 	if err != nil {
 		return err
 	}
@@ -162,7 +169,7 @@ func (b *DoubleBarrier) sweep(ctx context.Context) error {
 		dir, isOutcome := strings.CutSuffix(string(kv.Key), keys.Outcome)
 		if isOutcome && !strings.HasPrefix(previous, dir) { // the keys of parties come before the outcome
 			empty := txn.Absent(dir + keys.PartiesDir).WithPrefix()
-			if _, err := b.session.applyIf(ctx, empty, txn.DeletePrefixes(dir)...); err != nil {
+			if _, err := b.session.store.commit(ctx, txn.When(empty, txn.DeletePrefixes(dir)...)); err != nil {
 				return err
 			}
 		}

@@ -103,7 +103,7 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 
 // checkCandidate returns the error of an invalid name, option or value.
 func (e *Election) checkCandidate(value string) error {
-	return errors.Join(e.err, e.session.checkValue(value))
+	return errors.Join(e.err, checkValue(e.session, value))
 }
 
 func (e *Election) campaignInEtcdLayout(caller context.Context, attempt, value string, queue waitQueue) (*Leadership, error) {

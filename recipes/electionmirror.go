@@ -7,6 +7,7 @@ import (
 
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // campaignInBothLayouts wins the election, and then its mirror in etcd's layout. All candidates use this order, so no two
@@ -42,7 +43,7 @@ func (e *Election) campaignInBothLayouts(ctx context.Context, value string) (*Le
 func (e *Election) checkPermission(ctx context.Context) error {
 	return e.do(ctx, "campaign in", func(ctx context.Context) error {
 		never := []clientv3.Op{clientv3.OpGet(e.leaders, clientv3.WithPrefix()), e.session.put(e.leaders, "")}
-		_, err := e.session.transact(ctx, nil, nil, never)
+		_, err := e.session.store.commit(ctx, txn.Txn{Else: never})
 		return err
 	})
 }

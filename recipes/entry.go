@@ -97,7 +97,7 @@ func (e *entry) read(ctx context.Context, ops ...clientv3.Op) (*clientv3.TxnResp
 	if e.needsMirror() {
 		whole = append(whole, txn.CreatedAt(e.mirror, e.revision))
 	}
-	resp, err := e.session.transact(ctx, whole, ops, e.readTombstone())
+	resp, err := e.session.store.commit(ctx, txn.Txn{If: whole, Then: ops, Else: e.readTombstone()})
 	if err == nil && !resp.Succeeded {
 		e.findBreaker(ctx, txn.Key(resp, 0))
 		err = e.lost()
@@ -142,12 +142,12 @@ func (e *entry) commit(ctx context.Context, t txn.Txn) (reply, error) {
 // commitThrough is commit with another KV than that of the session's client.
 func (e *entry) commitThrough(ctx context.Context, kv clientv3.KV, t txn.Txn) (reply, error) {
 	s := e.session
-	if s.hasSeveralEndpoints() {
+	if s.store.canHedge() {
 		var giveUp context.CancelFunc
 		ctx, giveUp = context.WithCancel(ctx)
 		defer giveUp()
-		defer time.AfterFunc(s.hedgeDelay()<<(e.canceledEarly.Load()/2), func() {
-			if s.budget.spend() {
+		defer time.AfterFunc(s.store.hedgeDelay()<<(e.canceledEarly.Load()/2), func() {
+			if s.store.budget.spend() {
 				e.canceledEarly.Add(1)
 				giveUp()
 			}
@@ -162,7 +162,7 @@ func (e *entry) commitThrough(ctx context.Context, kv clientv3.KV, t txn.Txn) (r
 func (e *entry) create(ctx context.Context, t txn.Txn, commit committer) (last reply, err error) {
 	reads := len(t.Else)
 	t = e.onlyIfNew(t)
-	err = e.session.retry(ctx, func(try context.Context) (err error) {
+	err = e.session.store.repeat(ctx, func(try context.Context) (err error) {
 		e.unanswered++
 		last, err = e.send(ctx, try, t, commit)
 		e.answered(err)
@@ -172,7 +172,7 @@ func (e *entry) create(ctx context.Context, t txn.Txn, commit committer) (last r
 		e.lastHeader.Store(last.Header)
 		if last.Succeeded {
 			e.revision = last.Header.Revision
-			e.session.created.Add(1)
+			stateOf[createdEntries](e.session).Add(1)
 			return nil
 		}
 		return e.recognize(last.Responses[reads:])
@@ -214,7 +214,7 @@ func (e *entry) onlyIfNew(t txn.Txn) txn.Txn {
 // find reads whether another process has created the key of a named attempt. Then e has its revision. The errors are
 // those of recognize.
 func (e *entry) find(ctx context.Context) error {
-	resp, err := e.session.read(ctx, e.onlyIfNew(txn.Txn{}).Else...)
+	resp, err := e.session.store.read(ctx, e.onlyIfNew(txn.Txn{}).Else...)
 	if err != nil {
 		return err
 	}
@@ -257,12 +257,12 @@ type createTxn struct {
 
 // send commits a transaction that creates e. It waits for the reply until this try or its caller gives up.
 func (e *entry) send(caller, try context.Context, t txn.Txn, commit committer) (reply, error) {
-	if e.session.attached {
+	if e.session.kind.servesOneCall() {
 		return commit(try, t)
 	}
 	ctx, end := contexts.Merge(context.WithoutCancel(try), e.session.ctx)
 	c := &createTxn{answered: make(chan struct{}), end: end}
-	e.session.work(func() {
+	e.session.tasks.Reuse(func() {
 		defer close(c.answered)
 		defer end()
 		c.reply, c.err = commit(ctx, t)
@@ -279,3 +279,6 @@ func (e *entry) send(caller, try context.Context, t txn.Txn, commit committer) (
 	}
 	return c.reply, c.err
 }
+
+// createdEntries counts the entries that the store has created with the lease of a session.
+type createdEntries struct{ atomic.Int64 }

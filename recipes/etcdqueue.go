@@ -23,7 +23,7 @@ func (o *object) inEtcdLayout() bool { return strings.HasSuffix(o.path, "/") }
 // attached session uses etcd's exact key in place of the given name, for the clients that it acts for.
 func (o *object) waiterInEtcdLayout(attempt, value string) (*waiter, string) {
 	s := o.session
-	if s.attached {
+	if s.kind.servesOneCall() {
 		attempt = keys.LeaseAttempt(s.lease)
 	}
 	e := o.newEntry(keys.EtcdKey(o.path, s.lease, attempt, fence.Exclusive), value)
@@ -76,7 +76,7 @@ func (l etcdQueue) page(e *entry, from, older, limit int64) []clientv3.Op {
 func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (_ *predecessor, err error) {
 	read, older := e.read, e.revision-1
 	if e.revision == 0 {
-		read, older = e.session.read, resp.Header.Revision
+		read, older = e.session.store.read, resp.Header.Revision
 	}
 	for from, limit := older, int64(2*places.FirstEtcdPage); ; limit *= 2 {
 		newest := txn.Key(resp, 1)
@@ -97,7 +97,7 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 			return nil, nil
 		default: // its key in etcd's layout was deleted, for example by etcdctl del: the lock is released
 			key := string(newest.Key)
-			if _, err := e.session.applyIf(ctx, txn.CreatedAt(key, newest.CreateRevision), txn.DeletePrefixes(key)...); err != nil {
+			if _, err := e.session.store.commit(ctx, txn.When(txn.CreatedAt(key, newest.CreateRevision), txn.DeletePrefixes(key)...)); err != nil {
 				return nil, err
 			}
 		}
@@ -126,7 +126,7 @@ func (l etcdQueue) newestInPage(ctx context.Context, read txn.Reader, e *entry, 
 	if err != nil {
 		return nil, err
 	}
-	contenders, err = e.session.sweepMirrors(ctx, contenders, l.skipsLocks)
+	contenders, err = sweepMirrors(ctx, e.session, contenders, l.skipsLocks)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (l etcdQueue) newestInPage(ctx context.Context, read txn.Reader, e *entry, 
 // free reads the queues first, because the range of etcd's queue also has data and the keys of locks with longer names.
 // For the same reason no condition covers that range: it would never hold while somebody keeps writing there.
 func (l etcdQueue) free(ctx context.Context, e *entry) ([]clientv3.Cmp, error) {
-	resp, err := e.session.read(ctx, l.reads(e)...)
+	resp, err := e.session.store.read(ctx, l.reads(e)...)
 	if err != nil {
 		return nil, err
 	}

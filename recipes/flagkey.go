@@ -36,8 +36,11 @@ func (s flagKey) put(
 	ctx context.Context, condition clientv3.Cmp, value string, opts ...clientv3.OpOption,
 ) (*mvccpb.KeyValue, error) {
 	get := clientv3.OpGet(s.key)
-	resp, err := s.session.transact(ctx, []clientv3.Cmp{condition},
-		[]clientv3.Op{clientv3.OpPut(s.key, value, opts...), get}, []clientv3.Op{get})
+	resp, err := s.session.store.commit(ctx, txn.Txn{
+		If:   []clientv3.Cmp{condition},
+		Then: []clientv3.Op{clientv3.OpPut(s.key, value, opts...), get},
+		Else: []clientv3.Op{get},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -47,10 +50,10 @@ func (s flagKey) put(
 // clear deletes the key that it finds, with or without a value, and performs the operations in with. A set that is
 // still on its way then finds another revision. A value that was set after clear began stays.
 func (s flagKey) clear(ctx context.Context, with ...clientv3.Op) error {
-	found, err := s.session.get(ctx, s.key)
+	found, err := txn.ReadKey(ctx, s.session.store.read, s.key)
 	if err != nil || found == nil {
 		return err
 	}
-	_, err = s.session.applyIf(ctx, txn.Unchanged(found), append(with, clientv3.OpDelete(s.key))...)
+	_, err = s.session.store.commit(ctx, txn.When(txn.Unchanged(found), append(with, clientv3.OpDelete(s.key))...))
 	return err
 }

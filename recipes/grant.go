@@ -123,7 +123,7 @@ func (p *grantRequest) obtain(ctx context.Context, onlyIfFree bool) (err error) 
 	if err == nil || errors.Is(err, ErrLocked) {
 		p.warn(ctx, nil)
 	}
-	if errors.Is(err, ErrLocked) && !onlyIfFree || errors.Is(err, errTurnIsNear) && p.session.borrowed {
+	if errors.Is(err, ErrLocked) && !onlyIfFree || errors.Is(err, errTurnIsNear) && p.session.kind.sharesAttempts() {
 		err = p.enqueue(ctx) // a late request of grantAtOnce fails while p is in the queue
 		// The key may have left the queue by a grant: of an earlier try without a reply, or by another client.
 		if errors.Is(err, ErrKeyDeleted) {
@@ -149,7 +149,7 @@ func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
 	var read []*pb.ResponseOp
 	for losses := 0; onlyIfFree || losses < maxLosses; {
 		if read == nil || onlyIfFree && !p.besideWaiters { // only this read tells whether others wait
-			resp, err := p.session.transact(ctx, []clientv3.Cmp{mayRead}, p.granter.reads(), p.limited.reads())
+			resp, err := p.session.store.commit(ctx, txn.Txn{If: []clientv3.Cmp{mayRead}, Then: p.granter.reads(), Else: p.limited.reads()})
 			if err != nil {
 				return err
 			}
@@ -234,7 +234,7 @@ func (p *grantRequest) enqueue(ctx context.Context) error {
 	if err := p.limited.fill(p.waiting); err != nil {
 		return err
 	}
-	if p.session.borrowed { // it may be in the queue, and then needs no write
+	if p.session.kind.sharesAttempts() { // it may be in the queue, and then needs no write
 		if err := p.waiting.find(ctx); err != nil {
 			return err
 		}
@@ -259,7 +259,7 @@ func (p *grantRequest) enqueue(ctx context.Context) error {
 func (p *grantRequest) awaitFirst(ctx, callCtx context.Context, ahead *predecessor) error {
 	bypassing, stop := context.WithCancel(ctx)
 	ended := make(chan struct{})
-	started := p.session.spawn(func() {
+	started := p.session.tasks.Go(func() {
 		defer close(ended)
 		p.bypass(bypassing, callCtx, ahead.queued)
 	})
@@ -294,7 +294,7 @@ func (p *grantRequest) grantAsFirst(ctx, callCtx context.Context) error {
 		return err
 	}
 	from, to := p.granter.freed()
-	return p.session.follow(ctx, from, poll, nil, clientv3.WithRange(to))
+	return p.session.watches.Follow(ctx, from, poll, nil, clientv3.WithRange(to))
 }
 
 // decideAsFirst reads the store, and decides as if the request were first in the queue.

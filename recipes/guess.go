@@ -64,28 +64,30 @@ func (g *layoutGuess) pause(now time.Time) {
 
 // inLikelyLayout is inPermittedLayout, but it tries the session's guess first.
 func (l *lock) inLikelyLayout(enter func(in *lock) error) error {
-	s := l.session
-	if layout, ok := s.guess.next(time.Now()); ok && (layout == LayoutBoth || s.mayCommitFallbacks()) {
+	guess := stateOf[layoutGuess](l.session)
+	layout, ok := guess.next(time.Now())
+	canBeChecked := layout == LayoutBoth || mayCommitFallbacks(l.session)
+	if ok && canBeChecked {
 		guessed := l.in(layout)
 		guessed.isGuess = true
 		if err := enter(guessed); !isWrongGuess(err) {
 			return err
 		}
-		s.guess.pause(time.Now())
+		guess.pause(time.Now())
 	}
 
 	return l.inPermittedLayout(func(layout Layout) error {
 		err := enter(l.in(layout))
 		if err == nil || errors.Is(err, ErrLocked) {
-			s.guess.remember(layout)
+			guess.remember(layout)
 		}
 		return err
 	})
 }
 
 // mayCommitFallbacks reports whether it is worth calling coord.v1.Fallbacks. A new session may not know its store yet.
-func (s *Session) mayCommitFallbacks() bool {
-	return s.isDirect() && (s.onCoordd.Load() || !s.storeKnown.Load())
+func mayCommitFallbacks(s *Session) bool {
+	return s.store.isDirect() && (s.store.isCoordd.Load() || !s.store.isKnown.Load())
 }
 
 // isWrongGuess reports whether the store has refused a request that it might accept without the guess.

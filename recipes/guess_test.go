@@ -127,12 +127,12 @@ func TestCostsOfWithLock(t *testing.T) {
 		onEachOwnStore(t, func(f *fixture) {
 			s := newShop(f, Tools.KeyPrefixes("shop/")...)
 			session := s.chargeLock("`WithLock`, free, opening a session, with `--lock-prefix`", 4, 2)
-			for !session.storeKnown.Load() {
+			for !session.store.isKnown.Load() {
 				testenv.Must(f, session.Valid())
 				time.Sleep(time.Millisecond)
 			}
 
-			if session.onCoordd.Load() {
+			if session.store.isCoordd.Load() {
 				s.chargeLock("`WithLock`, free", 2, 0)
 			} else {
 				s.chargeLock("`WithLock`, free, with `--lock-prefix` on etcd", 3, 1)
@@ -210,7 +210,7 @@ func TestGuessedLockWarnsOfAnotherKind(t *testing.T) {
 	testenv.Must(t, second(NewElection(openSession(t, s.root, 60), shopLock, nil).Campaign(t.Context(), "v")))
 
 	var warnings []string
-	for text := range s.chargeLock("`WithLock`, free", 2, 0).warned.Range {
+	for text := range stateOf[toldWarnings](s.chargeLock("`WithLock`, free", 2, 0)).Range {
 		warnings = append(warnings, text.(string))
 	}
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "beside the "+electionKind) {

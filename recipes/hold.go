@@ -180,7 +180,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	ctx, stop := contexts.Merge(ctx, e.session.ctx)
 	defer stop()
 	var held bool
-	err := e.session.retry(ctx, func(ctx context.Context) (err error) {
+	err := e.session.store.repeat(ctx, func(ctx context.Context) (err error) {
 		held, err = h.remove(ctx)
 		return err
 	})
@@ -231,7 +231,7 @@ func (h *Hold) leftNothing() bool {
 
 // removeLater continues the removal in the background. An attached session leaves that to its caller.
 func (h *Hold) removeLater(remove removeFunc) {
-	if e := h.entry; !e.session.attached && !h.removing {
-		h.removing = e.session.spawn(func() { e.keepRemoving(remove, func() {}) })
+	if e := h.entry; !e.session.kind.servesOneCall() && !h.removing {
+		h.removing = e.session.tasks.Go(func() { e.keepRemoving(remove, func() {}) })
 	}
 }

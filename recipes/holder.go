@@ -24,14 +24,14 @@ type Holder struct {
 	BothLayouts bool `json:"both_layouts,omitempty"`
 }
 
-// holder returns the session's owner as the Holder of an attempt that begins now.
-func (s *Session) holder(reason string) keys.Holder {
+// holderOf returns the session's owner as the Holder of an attempt that begins now.
+func holderOf(s *Session, reason string) keys.Holder {
 	return keys.Holder{Host: s.host, PID: os.Getpid(), Identity: s.options.Identity, Reason: reason, Since: time.Now().UTC()}
 }
 
-// holder returns the Holder of an acquisition that begins now.
+// holderOf returns the Holder of an acquisition that begins now.
 func (o *object) holder() keys.Holder {
-	who := o.session.holder(o.reason)
+	who := holderOf(o.session, o.reason)
 	if o.call != nil {
 		who.Identity = cmp.Or(o.call.identity, who.Identity)
 	}

@@ -50,7 +50,7 @@ func (e *entry) awaitCancellation(ctx context.Context, due time.Time) bool {
 	case <-e.asked:
 	}
 	return retry.Until(ctx, cancellationPoll, func() bool {
-		record, err := jobrecord.ReadRecord(ctx, e.session.read, e.path)
+		record, err := jobrecord.ReadRecord(ctx, e.session.store.read, e.path)
 		return err == nil && record.IsCancelled(due)
 	})
 }

@@ -43,7 +43,7 @@ func (e *entry) isJob(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, manualTimeout)
 	defer cancel()
-	record, _ := jobrecord.ReadRecord(ctx, e.session.read, e.path) // empty without an answer
+	record, _ := jobrecord.ReadRecord(ctx, e.session.store.read, e.path) // empty without an answer
 	return record.Exists()
 }
 
@@ -63,6 +63,6 @@ func (e *entry) noteManualRun(ctx context.Context, run jobrecord.Run) {
 		return []clientv3.Op{j.PutExtras(others.With(jobrecord.Extra{Run: run, Attempt: e.attempt()}, j.History))}, nil
 	})
 	if err != nil {
-		e.session.warnOnce(fmt.Errorf("recipes: this run by hand is not recorded: %w", err))
+		warnOnce(e.session, fmt.Errorf("recipes: this run by hand is not recorded: %w", err))
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/recipes/internal/jobrecord"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
@@ -79,7 +80,7 @@ func TestHistoryShowsHowRunsEnd(t *testing.T) {
 		if !job.Failed() {
 			f.Error("a lost run hides the failure before it")
 		}
-		if stored, err := f.session.get(f.Context(), job.Path+keys.History); err != nil || strings.Contains(string(stored.Value), "hunter2") {
+		if stored, err := txn.ReadKey(f.Context(), f.session.store.read, job.Path+keys.History); err != nil || strings.Contains(string(stored.Value), "hunter2") {
 			f.Errorf("the history is %s, want it without the error's text: %v", stored, err)
 		}
 		j.succeed(2)

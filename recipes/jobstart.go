@@ -84,7 +84,7 @@ func (l *lock) awaitLaterStart(ctx context.Context, staleAt time.Time) error {
 func (l *lock) checkLatestStart(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, staleReadTimeout)
 	defer cancel()
-	resp, err := l.session.read(ctx, clientv3.OpGet(l.path+keys.WritersDir, clientv3.WithPrefix()))
+	resp, err := l.session.store.read(ctx, clientv3.OpGet(l.path+keys.WritersDir, clientv3.WithPrefix()))
 	if err != nil {
 		return fmt.Errorf("recipes: read the queue of %s: %w", l.path, err)
 	}

@@ -30,13 +30,13 @@ func (s *Session) keepAlive() {
 		case errors.Is(err, ErrLeaseGone):
 			s.end(err)
 		case storeerr.IsAccess(err):
-			refusal, wait = err, s.hedgeDelay()
+			refusal, wait = err, s.store.hedgeDelay()
 		case err != nil:
-			wait = s.hedgeDelay()
+			wait = s.store.hedgeDelay()
 		default:
 			refusal = nil
 			s.extend(sent, ttlSeconds)
-			s.budget.refund()
+			s.store.budget.refund()
 			wait = sent + s.validity()/3 - s.now()
 		}
 	}
@@ -51,7 +51,7 @@ func (s *Session) validity() time.Duration { return s.ttl - s.options.GracePerio
 // renew renews the leases and returns the granted TTL. It renews the lease of the lock delay first, so that this one
 // outlives the other by the delay even if a request fails in between.
 func (s *Session) renew() (ttlSeconds int64, err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, min(s.requestTimeout(), s.remaining()))
+	ctx, cancel := context.WithTimeout(s.ctx, min(s.store.timeout(), s.remaining()))
 	defer cancel()
 	if s.delayLease != clientv3.NoLease {
 		if _, err := s.renewLease(ctx, s.delayLease); err != nil {
@@ -68,13 +68,16 @@ type renewals struct {
 	ctx    context.Context               // of stream
 	end    context.CancelFunc
 	broke  bool // the previous stream broke, and no renewal was confirmed since
+
+	// reconnected tells listen, with one value, that a new stream has confirmed a keepalive after the last one broke.
+	reconnected chan struct{}
 }
 
 // renewLease renews a lease and waits for the confirmation until ctx ends. The error is ErrLeaseGone if the store does not
 // know the lease.
 func (s *Session) renewLease(ctx context.Context, lease clientv3.LeaseID) (ttlSeconds int64, err error) {
 	request := &pb.LeaseKeepAliveRequest{ID: int64(lease)}
-	reply, err := hedge(ctx, s, func(ctx context.Context, first bool) (*pb.LeaseKeepAliveResponse, error) {
+	reply, err := hedge(ctx, s.store, always, func(ctx context.Context, first bool) (*pb.LeaseKeepAliveResponse, error) {
 		if first {
 			return s.renewOnStream(ctx, request)
 		}
@@ -88,7 +91,10 @@ func (s *Session) renewLease(ctx context.Context, lease clientv3.LeaseID) (ttlSe
 	if err != nil {
 		s.renewals.drop()
 	}
-	if err = clientv3.ContextError(ctx, err); storeerr.Is(err, rpctypes.ErrLeaseNotFound) || (err == nil && reply.GetTTL() <= 0) {
+
+	err = clientv3.ContextError(ctx, err)
+	hasExpired := err == nil && reply.GetTTL() <= 0
+	if hasExpired || storeerr.Is(err, rpctypes.ErrLeaseNotFound) {
 		return 0, ErrLeaseGone
 	}
 	return reply.GetTTL(), err
@@ -99,10 +105,10 @@ func (s *Session) renewLease(ctx context.Context, lease clientv3.LeaseID) (ttlSe
 // successor has granted. So on etcd a linearizable read must still have the term of the answer. A user who may not read
 // the epoch has no key for that read.
 func (s *Session) confirmLeader(ctx context.Context, answer *pb.ResponseHeader) error {
-	if s.onCoordd.Load() || s.epoch.denied != nil || answer.GetRaftTerm() == 0 { // a proxy may leave the term out
+	if s.store.isCoordd.Load() || s.epoch.denied != nil || answer.GetRaftTerm() == 0 { // a proxy may leave the term out
 		return nil
 	}
-	now, err := s.hedgedGet(clientv3.WithRequireLeader(ctx), EpochKey, clientv3.WithCountOnly())
+	now, err := s.store.get(clientv3.WithRequireLeader(ctx), EpochKey, clientv3.WithCountOnly())
 	if err == nil && now.Header.GetRaftTerm() > answer.GetRaftTerm() {
 		return rpctypes.ErrLeaderChanged
 	}
@@ -126,7 +132,7 @@ func (s *Session) renewOnStream(ctx context.Context, request *pb.LeaseKeepAliveR
 	} else if r.broke {
 		r.broke = false
 		select {
-		case s.reconnected <- struct{}{}:
+		case r.reconnected <- struct{}{}:
 		default:
 		}
 	}
@@ -164,8 +170,8 @@ func (s *Session) exchange(request *pb.LeaseKeepAliveRequest) (_ *pb.LeaseKeepAl
 
 	// A stream that has ended without a reply has no header, and says nothing about the store.
 	if isOwn := s.client.ActiveConnection() == nil; isOwn || header != nil {
-		s.onCoordd.Store(isOwn || len(header.Get(coordv1.ServerHeader)) > 0)
-		s.storeKnown.Store(true)
+		s.store.isCoordd.Store(isOwn || len(header.Get(coordv1.ServerHeader)) > 0)
+		s.store.isKnown.Store(true)
 	}
 	return r.stream.Recv()
 }
@@ -176,7 +182,7 @@ const explainTimeout = 500 * time.Millisecond
 // checkLease is Valid for a session that has just lost a key. It also asks the store for the lease, and ends the session
 // if that is gone: the end of a lease deletes its keys before the next keepalive tells the session.
 func (s *Session) checkLease() error {
-	if err := s.Valid(); err != nil || s.attached {
+	if err := s.Valid(); err != nil || s.kind.servesOneCall() {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, explainTimeout)

@@ -80,9 +80,11 @@ func (l *Latch) CountDown(ctx context.Context, operationID string) error {
 		if err != nil || now.remaining == 0 || now.found != nil {
 			return err
 		}
-		resp, err := l.session.transact(coordv1.WithReserve(ctx),
-			[]clientv3.Cmp{txn.Unchanged(now.count), txn.Absent(key)},
-			[]clientv3.Op{clientv3.OpPut(key, "")}, []clientv3.Op{clientv3.OpGet(key, clientv3.WithKeysOnly())})
+		resp, err := l.session.store.commit(coordv1.WithReserve(ctx), txn.Txn{
+			If:   []clientv3.Cmp{txn.Unchanged(now.count), txn.Absent(key)},
+			Then: []clientv3.Op{clientv3.OpPut(key, "")},
+			Else: []clientv3.Op{clientv3.OpGet(key, clientv3.WithKeysOnly())},
+		})
 		if err == nil && !resp.Succeeded && txn.Key(resp, 0) == nil {
 			return ErrNoLatch // the latch was deleted, with all that earlier tries counted
 		}
@@ -112,7 +114,7 @@ func (l *Latch) Wait(ctx context.Context) error {
 			now, err = l.read(ctx)
 			return now.revision, now.remaining == 0, err
 		}
-		return l.session.follow(ctx, l.path+"/", poll, now.apply, clientv3.WithPrefix())
+		return l.session.watches.Follow(ctx, l.path+"/", poll, now.apply, clientv3.WithPrefix())
 	})
 }
 
@@ -135,9 +137,11 @@ type latchState struct {
 
 // read reads the latch and, in the same snapshot, performs the reads in along.
 func (l *Latch) read(ctx context.Context, along ...clientv3.Op) (now latchState, err error) {
-	resp, err := l.session.transact(ctx, nil, append([]clientv3.Op{
-		clientv3.OpGet(l.flagKey().key), clientv3.OpGet(l.done(), clientv3.WithPrefix(), clientv3.WithCountOnly()),
-	}, along...), nil)
+	resp, err := l.session.store.commit(ctx, txn.Txn{
+		Then: append([]clientv3.Op{
+			clientv3.OpGet(l.flagKey().key), clientv3.OpGet(l.done(), clientv3.WithPrefix(), clientv3.WithCountOnly()),
+		}, along...),
+	})
 	if err != nil {
 		return now, err
 	}

@@ -9,6 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/watch"
 )
 
 func (f *fixture) latch(s *Session, name string) *Latch {
@@ -243,7 +245,7 @@ func TestAfter(t *testing.T) {
 		events = append(events, &clientv3.Event{Kv: kv})
 	}
 	for revision, want := range map[int64]int{0: 3, 2: 3, 3: 1, 4: 1, 5: 0, 6: 0} {
-		if got := len(after(revision, events)); got != want {
+		if got := len(watch.After(revision, events)); got != want {
 			t.Errorf("%d events after revision %d, want %d", got, revision, want)
 		}
 	}

@@ -95,3 +95,5 @@ func (l Layout) Mutex(o MutexOptions) *MutexOptions {
 func (l Layout) Election() *ElectionOptions {
 	return &ElectionOptions{BothLayouts: l == LayoutBoth, NoEtcdKey: l == LayoutOwn, EtcdLayout: l == LayoutEtcd}
 }
+
+func (e *entry) dependsOnEtcdKey() bool { return e.inEtcdLayout() || e.needsMirror() }

@@ -71,13 +71,13 @@ func TestDefaultMutexWithoutThePermissionForEtcdsKey(t *testing.T) {
 		}
 		f.unlock(hold)
 
-		for !session.storeKnown.Load() {
+		for !session.store.isKnown.Load() {
 			testenv.Must(f, session.Valid())
 			time.Sleep(time.Millisecond)
 		}
 		s.calls.take()
 		f.unlock(f.lock(m))
-		if commits, _ := s.calls.take(); session.onCoordd.Load() && commits != 2 {
+		if commits, _ := s.calls.take(); session.store.isCoordd.Load() && commits != 2 {
 			f.Errorf("a further lock and its release take %d commits, want 2", commits)
 		}
 

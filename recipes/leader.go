@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
+	"github.com/coordd/coordd/recipes/internal/watch"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -117,7 +118,7 @@ func (e *Election) readEitherLeader(ctx context.Context, what string) (leaderVie
 	first := txn.Key(resp, 1)
 	isBehindData := first != nil && !keys.IsContender(path, first)
 	if isBehindData && winner.about.BothLayouts {
-		if first, err = readOldestContender(ctx, e.session.read, path, resp.Header.Revision); err != nil {
+		if first, err = readOldestContender(ctx, e.session.store.read, path, resp.Header.Revision); err != nil {
 			return leaderView{}, fmt.Errorf("recipes: %s %s: %w", what, path, err)
 		}
 	}
@@ -184,7 +185,7 @@ func (e *Election) follow(ctx context.Context, now leaderView, tell func(LeaderS
 	if now.KV == nil {
 		key, to = e.leaders, clientv3.GetPrefixRangeEnd(e.leaders)
 	}
-	for resp := range e.session.watchFor(ctx, key, clientv3.WithRange(to), clientv3.WithRev(now.Header.Revision+1)) {
+	for resp := range e.session.watches.Await(ctx, key, clientv3.WithRange(to), clientv3.WithRev(now.Header.Revision+1)) {
 		for _, event := range resp.Events {
 			if now.KV == nil || event.Type == mvccpb.Event_DELETE {
 				return true
@@ -194,7 +195,7 @@ func (e *Election) follow(ctx context.Context, now leaderView, tell func(LeaderS
 			}
 		}
 	}
-	retry.Sleep(ctx, rewatchDelay)
+	retry.Sleep(ctx, watch.RetryDelay)
 	return true
 }
 
@@ -218,12 +219,12 @@ func (e *Election) untilOtherLayoutChanges(ctx context.Context, now leaderView) 
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		defer cancel()
-		for resp := range e.session.watchFor(ctx, other, clientv3.WithPrefix(), clientv3.WithRev(now.Header.Revision+1)) {
+		for resp := range e.session.watches.Await(ctx, other, clientv3.WithPrefix(), clientv3.WithRev(now.Header.Revision+1)) {
 			if slices.ContainsFunc(resp.Events, mayBringLeader) {
 				return
 			}
 		}
-		retry.Sleep(ctx, rewatchDelay)
+		retry.Sleep(ctx, watch.RetryDelay)
 	})
 	return ctx, func() {
 		cancel()

@@ -45,7 +45,7 @@ func (l *Leadership) Header() *pb.ResponseHeader { return l.header.Load() }
 // store did not confirm before ctx ended.
 func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	e := l.entry
-	if err := errors.Join(l.Valid(), e.session.checkValue(value)); err != nil {
+	if err := errors.Join(l.Valid(), checkValue(e.session, value)); err != nil {
 		return err
 	}
 	ctx, stop := contexts.Merge(ctx, e.ctx)
@@ -77,10 +77,10 @@ func (l *Leadership) proclaim(ctx context.Context, value string) error {
 	if e.session.lease == clientv3.NoLease || !e.inEtcdLayout() { // the user of a Claim may lack the rights to the lease
 		keep = clientv3.WithIgnoreLease()
 	}
-	err := e.session.retry(ctx, func(ctx context.Context) error {
+	err := e.session.store.repeat(ctx, func(ctx context.Context) error {
 		for {
 			conditions := []clientv3.Cmp{e.guard()}
-			if !e.session.attached {
+			if !e.session.kind.servesOneCall() {
 				conditions = append(conditions, txn.ModifiedAt(e.key, cmp.Or(l.modified, e.revision)))
 			}
 			resp, err := e.session.client.Txn(ctx).If(conditions...).Then(clientv3.OpPut(e.key, value, keep)).
@@ -109,7 +109,7 @@ func (l *Leadership) proclaim(ctx context.Context, value string) error {
 
 	// etcd's observers read the leader key. One request might be too small for two copies of the value.
 	exists := txn.Exists(e.mirror)
-	_, err = e.session.applyHedged(ctx, []clientv3.Cmp{txn.ModifiedAt(e.key, l.modified), exists}, clientv3.OpPut(e.mirror, value, keep))
+	_, err = e.session.store.commit(ctx, txn.Urgent([]clientv3.Cmp{txn.ModifiedAt(e.key, l.modified), exists}, clientv3.OpPut(e.mirror, value, keep)))
 	if txn.IsDenied(err) { // a resumed leadership of this user has no such key
 		return nil
 	}

@@ -59,10 +59,10 @@ func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 func (m *Mutex) isSame(ctx context.Context, other *Mutex) bool {
 	s, o := m.session, other.session
 	common := m.sharesQueue(&other.lock)
-	if !common || s == o || s.translated || o.translated {
+	if !common || s == o || s.store.translatesKeys || o.store.translatesKeys {
 		return common && s == o
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.requestTimeout())
+	ctx, cancel := context.WithTimeout(ctx, o.store.timeout())
 	defer cancel()
 	found, err := o.leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(s.lease)})
 	return err == nil && found.TTL > 0

@@ -88,7 +88,7 @@ func (l Locker) Lead(
 ) error {
 	election := target{electionKind, name}
 	campaign := func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error) {
-		enclosing, err := s.nestedOn(ctx, election.isHeldBy)
+		enclosing, err := nestedOn(ctx, s, election.isHeldBy)
 		if err != nil {
 			return nil, err
 		}

@@ -38,8 +38,8 @@ func (e *entry) removeMirrorIfBroken() {
 		return
 	}
 	s := e.session
-	s.spawn(func() {
-		_ = removeMirror(s.ctx, s.sendUntilAnswered, e.path, e.attempt(), s.lease) // Unlock tries again
+	s.tasks.Go(func() {
+		_ = removeMirror(s.ctx, s.store.persistent(), e.path, e.attempt(), s.lease) // Unlock tries again
 	})
 }
 
@@ -94,10 +94,10 @@ const (
 
 // sweepMirrors deletes the leftover mirrors among the contenders of etcd's queue, and returns the other contenders. With
 // skipsLocks, it returns no mirror at all.
-func (s *Session) sweepMirrors(ctx context.Context, contenders []*mvccpb.KeyValue, skipsLocks bool) ([]*mvccpb.KeyValue, error) {
+func sweepMirrors(ctx context.Context, s *Session, contenders []*mvccpb.KeyValue, skipsLocks bool) ([]*mvccpb.KeyValue, error) {
 	var live []*mvccpb.KeyValue
 	for _, kv := range contenders {
-		kind, err := s.kindOfContender(ctx, kv)
+		kind, err := kindOfContender(ctx, s, kv)
 		if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a candidate may not read the lock's keys
 			return nil, err
 		}
@@ -105,7 +105,7 @@ func (s *Session) sweepMirrors(ctx context.Context, contenders []*mvccpb.KeyValu
 		switch {
 		case kind == leftoverMirror:
 			key := string(kv.Key)
-			if _, err := s.applyIf(ctx, txn.CreatedAt(key, kv.CreateRevision), clientv3.OpDelete(key)); err != nil {
+			if _, err := s.store.commit(ctx, txn.When(txn.CreatedAt(key, kv.CreateRevision), clientv3.OpDelete(key))); err != nil {
 				return nil, err
 			}
 		case kind == foreignContender, !skipsLocks:
@@ -117,14 +117,14 @@ func (s *Session) sweepMirrors(ctx context.Context, contenders []*mvccpb.KeyValu
 
 // kindOfContender finds out whether a contender is a mirror. A Mutex or an Election in etcd's layout alone has the same kind
 // of key, and no entry. So a leftover takes proof that there was an entry: its tombstone, or else its history.
-func (s *Session) kindOfContender(ctx context.Context, kv *mvccpb.KeyValue) (contenderKind, error) {
+func kindOfContender(ctx context.Context, s *Session, kv *mvccpb.KeyValue) (contenderKind, error) {
 	key, ok := keys.EntryOfMirror(kv)
 	if !ok {
 		return foreignContender, nil
 	}
 
 	path, _, attempt, _ := keys.Split(key)
-	now, err := s.read(ctx, clientv3.OpGet(key), clientv3.OpGet(keys.Tombstone(path, attempt)))
+	now, err := s.store.read(ctx, clientv3.OpGet(key), clientv3.OpGet(keys.Tombstone(path, attempt)))
 	if err != nil {
 		return foreignContender, err
 	}
@@ -136,7 +136,7 @@ func (s *Session) kindOfContender(ctx context.Context, kv *mvccpb.KeyValue) (con
 	}
 
 	history := txn.Txn{Then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithRev(kv.CreateRevision))}}
-	then, _, err := s.sendUntilAnswered(ctx, history) // read would repeat the request after ErrCompacted
+	then, _, err := s.store.persistent()(ctx, history) // read would repeat the request after ErrCompacted
 	if storeerr.Is(err, rpctypes.ErrCompacted) {
 		return foreignContender, nil
 	}

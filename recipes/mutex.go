@@ -211,16 +211,16 @@ func (l *lock) enter(ctx context.Context, mode fence.Mode, onlyIfFree bool) (w *
 // the layout in which it has entered, whatever the permissions or the release are now. And it needs no write, so a
 // borrowed session, which continues an attempt with each of its owner's calls, also works in a full store.
 func (l *lock) mustFindAttempt() bool {
-	return l.attempt != "" && (l.session.borrowed || strings.HasPrefix(l.path, DefaultLockPrefix+"/"))
+	return l.attempt != "" && (l.session.kind.sharesAttempts() || strings.HasPrefix(l.path, DefaultLockPrefix+"/"))
 }
 
 // findAttempt is findWaiter for an acquisition. If the caller gives up before the store answers, the attempt may be in
 // the queue with nobody to wait for it. So the session ends it.
 func (l *lock) findAttempt(ctx context.Context, mode fence.Mode) (*waiter, error) {
 	w, err := l.findWaiter(ctx, mode)
-	if s := l.session; err != nil && ctx.Err() != nil && !s.borrowed {
+	if s := l.session; err != nil && ctx.Err() != nil && !s.kind.sharesAttempts() {
 		attempt := &Attempt{l.contended}
-		s.spawn(func() { _, _ = attempt.Release(s.ctx) }) // it tries until the session ends, and its keys with it
+		s.tasks.Go(func() { _, _ = attempt.Release(s.ctx) }) // it tries until the session ends, and its keys with it
 	}
 	return w, err
 }

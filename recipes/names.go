@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
@@ -64,7 +65,7 @@ func (o *object) do(ctx context.Context, verb string, call func(context.Context)
 	if o.err != nil {
 		return o.err
 	}
-	return o.session.perform(ctx, verb+" "+o.what+" "+o.path, call)
+	return perform(ctx, o.session, verb+" "+o.what+" "+o.path, call)
 }
 
 // query performs the reads of a call that also works after the session has ended. what names the call in errors.
@@ -72,7 +73,7 @@ func (o *object) query(ctx context.Context, what string, reads ...clientv3.Op) (
 	if o.err != nil {
 		return nil, o.err
 	}
-	resp, err := o.session.read(ctx, reads...)
+	resp, err := o.session.store.read(ctx, reads...)
 	if err != nil {
 		return nil, fmt.Errorf("recipes: %s %s: %w", what, o.path, err)
 	}
@@ -127,8 +128,8 @@ func validateOptions(prefix, reason, attempt string) error {
 
 // checkValue limits a value before it is sent, because the client's error for an oversized message looks like a
 // transient one. For an attached session, the store decides.
-func (s *Session) checkValue(value string) error {
-	if len(value) > MaxValueBytes && !s.attached {
+func checkValue(s *Session, value string) error {
+	if len(value) > MaxValueBytes && !s.kind.servesOneCall() {
 		return fmt.Errorf("recipes: value has %d bytes, at most %d", len(value), MaxValueBytes)
 	}
 	return nil
@@ -172,3 +173,17 @@ const (
 	electionKind  = "election"
 	queueKind     = "queue"
 )
+
+// perform runs one call of a recipe, which ends with the session at the latest. what names the call in errors.
+func perform(ctx context.Context, s *Session, what string, call func(context.Context) error) error {
+	if err := errors.Join(s.Valid(), ctx.Err()); err != nil {
+		return fmt.Errorf("recipes: %s: %w", what, err)
+	}
+
+	ctx, stop := contexts.Merge(ctx, s.ctx)
+	defer stop()
+	if err := call(ctx); err != nil {
+		return fmt.Errorf("recipes: %s: %w", what, err)
+	}
+	return nil
+}

@@ -4,10 +4,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"google.golang.org/grpc/connectivity"
-
-	"github.com/coordd/coordd/proto/storeerr"
 )
 
 // Event tells SessionOptions.Notify or Locker.Notify the new state of an acquisition.
@@ -72,7 +68,7 @@ func (o *object) notifyFailure(ctx context.Context, after time.Duration, waited 
 	switch {
 	case errors.Is(err, ErrLocked):
 		o.notify(Busy, after, err)
-	case errors.Is(err, ErrSessionExpired), late && (!waited || !o.session.isConnected()):
+	case errors.Is(err, ErrSessionExpired), late && (!waited || !o.session.store.isConnected()):
 		o.notify(Unavailable, after, err)
 	case late:
 		err = timeoutError{err}
@@ -102,40 +98,6 @@ func (o *object) mayBegin(ctx context.Context) error {
 		err = o.notifyFailure(ctx, 0, false, err)
 	}
 	return o.failed(err)
-}
-
-func (s *Session) isConnected() bool {
-	conn := s.client.ActiveConnection()
-	return conn == nil || conn.GetState() == connectivity.Ready
-}
-
-// sessionKind is the kind of an Event about a session.
-const sessionKind = "session"
-
-// notifyNoSession reports that the store does not answer a request for a session.
-func (o *SessionOptions) notifyNoSession(after time.Duration, err error) {
-	if o.Notify != nil {
-		o.Notify(Event{State: Unavailable, Kind: sessionKind, What: sessionKind, After: after, Err: err})
-	}
-}
-
-// whileOpening is untilAnswered for a session that has no lease yet. A caller without a deadline waits as long as the store
-// is away, so it reports that after each TTL, and at the deadline.
-func (s *Session) whileOpening(ctx context.Context, op func(context.Context) error) error {
-	started := s.now()
-	reported := started
-	err := s.untilAnswered(ctx, func(try context.Context) error {
-		err := op(try)
-		if now := s.now(); storeerr.IsTransient(err) && ctx.Err() == nil && now-reported >= s.ttl {
-			reported = now
-			s.options.notifyNoSession(now-started, s.explain(err))
-		}
-		return err
-	})
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		s.options.notifyNoSession(s.now()-started, err)
-	}
-	return err
 }
 
 // notifyHolding reports that e has become the owner and, later, how that ended.

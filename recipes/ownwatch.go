@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
+	"github.com/coordd/coordd/recipes/internal/watch"
 )
 
 // maxReplayRevisions is how many revisions back a watch of several keys may start. The store examines all events since then, so
@@ -45,21 +46,26 @@ type ownWatch struct {
 	from    int64 // its first revision, after known; 0: it starts at the present, and may have missed something
 }
 
+// watchKey watches one of the entry's keys, and again whenever that watch breaks.
 func (e *entry) watchKey(key string, known int64) {
+	if e.ctx.Err() != nil {
+		return
+	}
+
 	s, w := e.session, &ownWatch{entry: e, key: key, known: known}
 	if key == e.nativeKey() {
 		w.to = clientv3.GetPrefixRangeEnd(key)
 	}
-	if known != 0 && s.onCoordd.Load() && e.lastHeader.Load().GetRevision()-known <= maxReplayRevisions {
+	isRecent := known != 0 && e.lastHeader.Load().GetRevision()-known <= maxReplayRevisions
+	if isRecent && s.store.isCoordd.Load() {
 		w.from = known + 1
 	}
-	switch {
-	case e.ctx.Err() != nil:
-	case s.isDirect() && !e.inEtcdLayout() && !e.needsMirror():
-		s.shared.add(w)
-	default:
-		s.spawn(w.run)
+
+	if s.store.isDirect() && !e.dependsOnEtcdKey() {
+		s.watches.Share(&watch.Key{Context: e.ctx, From: w.key, To: w.to, Revision: w.from, Handle: w.handle, Broke: w.broke})
+		return
 	}
+	s.tasks.Go(w.run)
 }
 
 // run watches by etcd's client.
@@ -68,7 +74,7 @@ func (w *ownWatch) run() {
 	if w.to == "" {
 		opts = append(opts, clientv3.WithFilterPut())
 	}
-	for resp := range w.entry.session.watch(w.entry.ctx, w.key, opts...) {
+	for resp := range w.entry.session.watches.Watch(w.entry.ctx, w.key, opts...) {
 		if next := w.handle(resp); next != nil {
 			next()
 		}
@@ -76,10 +82,10 @@ func (w *ownWatch) run() {
 	w.broke()
 }
 
-// broke replaces a watch that has ended. w may be nil.
+// broke replaces a watch that has ended.
 func (w *ownWatch) broke() {
-	if w != nil && w.entry.ctx.Err() == nil {
-		time.AfterFunc(rewatchDelay, func() { w.entry.watchKey(w.key, 0) })
+	if w.entry.ctx.Err() == nil {
+		time.AfterFunc(watch.RetryDelay, func() { w.entry.watchKey(w.key, 0) })
 	}
 }
 
@@ -87,7 +93,7 @@ func (w *ownWatch) broke() {
 func (w *ownWatch) handle(resp clientv3.WatchResponse) (next func()) {
 	e, deleted := w.entry, false
 	// A member that is behind also sends what happened to an earlier key with this name.
-	for _, event := range after(e.revision, resp.Events) {
+	for _, event := range watch.After(e.revision, resp.Events) {
 		switch key := string(event.Kv.Key); {
 		case event.Type == mvccpb.Event_DELETE:
 			deleted = deleted || key == w.key
@@ -111,7 +117,7 @@ func (w *ownWatch) handle(resp clientv3.WatchResponse) (next func()) {
 // of the other one ends it, after it has seen who asked for the release.
 func (w *ownWatch) checkEtcdKey(seenDeleted bool) {
 	e := w.entry
-	resp, err := e.session.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.nativeKey(), clientv3.WithKeysOnly()))
+	resp, err := e.session.store.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.nativeKey(), clientv3.WithKeysOnly()))
 	if err != nil && seenDeleted || err == nil && txn.Key(resp, 0).GetCreateRevision() != e.revision && txn.Key(resp, 1) != nil {
 		e.cancel(e.lost())
 	}
@@ -139,7 +145,7 @@ func (e *entry) recheck() {
 // readTombstone returns the read of the tombstone that Break leaves, if anybody can ask e for its release.
 func (e *entry) readTombstone() []clientv3.Op {
 	path, _, attempt, ok := keys.Split(e.nativeKey())
-	if !ok || e.session.attached {
+	if !ok || e.session.kind.servesOneCall() {
 		return nil
 	}
 	return []clientv3.Op{clientv3.OpGet(keys.Tombstone(path, attempt))}

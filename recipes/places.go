@@ -74,14 +74,14 @@ func (p contended) readPlaces(ctx context.Context, mirrorPath string) ([]Place, 
 
 	var inEtcd []*mvccpb.KeyValue
 	if mirrorPath != "" {
-		inEtcd, err = places.ReadAllContenders(ctx, p.session.read, mirrorPath, resp.Header.Revision)
+		inEtcd, err = places.ReadAllContenders(ctx, p.session.store.read, mirrorPath, resp.Header.Revision)
 		if err != nil {
 			return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
 		}
 	}
 
 	found := places.Build(resp.Responses[0].GetResponseRange().GetKvs(), places.OnlyEtcds(inEtcd))
-	if err := places.ConfirmHolders(ctx, p.session.read, keys.Name(p.path), found, resp.Header.Revision); err != nil {
+	if err := places.ConfirmHolders(ctx, p.session.store.read, keys.Name(p.path), found, resp.Header.Revision); err != nil {
 		return nil, fmt.Errorf("recipes: places of %s: %w", p.path, err)
 	}
 	return exportPlaces(found), nil
@@ -135,9 +135,9 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 		return fmt.Errorf("recipes: reason has %d bytes, at most %d", len(reason), MaxReasonBytes)
 	}
 
-	by := s.holder(reason)
-	return s.perform(ctx, "ask "+p.Key+" to release", func(ctx context.Context) error {
-		return s.retry(ctx, func(ctx context.Context) error { return places.NewEditor(s.client).Ask(ctx, holder, by) })
+	by := holderOf(s, reason)
+	return perform(ctx, s, "ask "+p.Key+" to release", func(ctx context.Context) error {
+		return s.store.repeat(ctx, func(ctx context.Context) error { return places.NewEditor(s.client).Ask(ctx, holder, by) })
 	})
 }
 
@@ -150,5 +150,5 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 // The error is ErrKeyDeleted if the place is gone or its key now belongs to another attempt. After any other error, read
 // the places again.
 func (s *Session) Break(ctx context.Context, p Place, reason string) error {
-	return places.Editor{Send: s.sendUntilAnswered, Client: s.client}.Break(ctx, p.Key, p.Revision, s.holder(reason))
+	return places.Editor{Send: s.store.persistent(), Client: s.client}.Break(ctx, p.Key, p.Revision, holderOf(s, reason))
 }

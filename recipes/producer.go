@@ -68,7 +68,7 @@ func (p *producer) put(ctx context.Context, q *Queue, call *putCall) error {
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
 	case <-ctx.Done():
-		return q.session.explain(context.Cause(ctx))
+		return txn.Explain(q.session.client, context.Cause(ctx))
 	}
 
 	for call.item == "" && call.err == nil {
@@ -101,7 +101,7 @@ func (p *producer) race(ctx context.Context, q *Queue) error {
 	roundTrip := maxRacePause
 	for losses := 1; ; losses++ {
 		sent := time.Now()
-		err := q.session.retry(ctx, func(ctx context.Context) (err error) {
+		err := q.session.store.repeat(ctx, func(ctx context.Context) (err error) {
 			end, err = p.try(ctx, q, end)
 			return err
 		})

@@ -146,7 +146,7 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 		p.holding.abandon()
 		return nil, q.failed(err)
 	}
-	q.session.claimed.Store(d, nil)
+	q.session.cleanups.Store(d, d.returnIfInterrupted)
 	return d, nil
 }
 

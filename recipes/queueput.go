@@ -25,7 +25,7 @@ var ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
 // puts the item only once. After ErrInDoubt, and when ctx ends, the item may have been put.
 func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) {
 	call := &putCall{newItem: newItem{name: keys.NewAttempt(), value: string(value)}}
-	if err := q.session.checkValue(call.value); err != nil {
+	if err := checkValue(q.session, call.value); err != nil {
 		return "", err
 	}
 
@@ -47,7 +47,7 @@ func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) 
 func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, error) {
 	number, _, _ := strings.Cut(a.items[0], "-")
 	named := func(revision int64) (*clientv3.GetResponse, error) {
-		return q.session.hedgedGet(ctx, q.path+keys.ItemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithRev(revision))
+		return q.session.store.get(ctx, q.path+keys.ItemsDir+number+"-", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithRev(revision))
 	}
 	resp, err := named(0)
 	if err == nil && len(resp.Kvs) == 0 {
@@ -68,7 +68,7 @@ func (q *Queue) wasPut(ctx context.Context, a *appendTxn, changed int64) (bool, 
 func (q *Queue) firstChange(ctx context.Context, a *appendTxn, changed int64) (int64, error) {
 	for unchanged := a.read; changed-unchanged > 1; {
 		middle := unchanged + (changed-unchanged)/2
-		resp, err := q.session.hedgedGet(ctx, q.path+keys.Last, clientv3.WithRev(middle))
+		resp, err := q.session.store.get(ctx, q.path+keys.Last, clientv3.WithRev(middle))
 		if err != nil {
 			return 0, err
 		}
@@ -99,7 +99,7 @@ type queueEnd struct {
 }
 
 func (q *Queue) readEnd(ctx context.Context) (*queueEnd, error) {
-	resp, err := q.session.hedgedGet(ctx, q.path+keys.Last)
+	resp, err := q.session.store.get(ctx, q.path+keys.Last)
 	if err != nil {
 		return nil, err
 	}

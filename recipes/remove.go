@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -54,7 +53,7 @@ func (e *entry) commitRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.Tx
 	}
 	// Nothing may stay held for lack of space. Without the tombstone, a named attempt can begin again, and a late copy
 	// of this removal must not end that one.
-	now, err := e.session.hedgedGet(ctx, e.key, clientv3.WithCountOnly())
+	now, err := e.session.store.get(ctx, e.key, clientv3.WithCountOnly())
 	if err != nil {
 		return nil, earlier, err
 	}
@@ -63,21 +62,23 @@ func (e *entry) commitRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.Tx
 	return e.sendRemoval(ctx, t)
 }
 
-// sendRemoval is one hedged try of commitRemoval.
+// sendRemoval is one try of commitRemoval.
 func (e *entry) sendRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.TxnResponse, earlier bool, err error) {
 	earlier = e.removing.Swap(true)
-	var copied atomic.Bool
-	resp, err = hedge(ctx, e.session, func(ctx context.Context, first bool) (*clientv3.TxnResponse, error) {
-		if !first {
-			copied.Store(true)
-		}
-		return t.Commit(ctx, e.session.client)
-	})
+
+	t.Urgent = true
+	resp, copied, err := e.session.store.send(ctx, t)
 	if err == nil {
 		e.lastHeader.Store(resp.Header)
 	}
-	earlier = earlier || copied.Load()
-	if !earlier && (!storeerr.MayHaveApplied(err) || err == nil && !resp.Succeeded) {
+	earlier = earlier || copied
+
+	// A later try must not take a missing key for the work of this one, if this one has surely removed nothing.
+	mayHaveRemoved := storeerr.MayHaveApplied(err)
+	if err == nil {
+		mayHaveRemoved = resp.Succeeded
+	}
+	if !earlier && !mayHaveRemoved {
 		e.removing.Store(false)
 	}
 	return resp, earlier, err
@@ -101,9 +102,9 @@ func (e *entry) removeRest(ctx context.Context) error {
 	rest := e.relatedKeys
 	if !e.inEtcdLayout() {
 		rest = append(slices.Clip(rest), e.key+"/")
-	} else if len(rest) == 0 || e.session.attached { // all attempts of an attached lease share these keys
+	} else if len(rest) == 0 || e.session.kind.servesOneCall() { // all attempts of an attached lease share these keys
 		return nil
 	}
-	_, err := e.session.hedged(ctx, txn.Txn{Then: txn.DeletePrefixes(rest...)})
+	_, _, err := e.session.store.send(ctx, txn.Txn{Then: txn.DeletePrefixes(rest...), Urgent: true})
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
+	"github.com/coordd/coordd/recipes/internal/watch"
 )
 
 // Round is one party's participation in a round of a DoubleBarrier. It is safe for concurrent use.
@@ -53,14 +54,15 @@ func (r *Round) notFull() clientv3.Cmp {
 func (r *Round) enter(ctx context.Context) error {
 	r.sent = true
 	b, round := r.barrier, clientv3.OpGet(r.barrier.roundKey())
-	resp, err := b.session.transact(ctx,
-		[]clientv3.Cmp{r.gathering(), r.notFull(), txn.Absent(r.member)},
-		[]clientv3.Op{
+	resp, err := b.session.store.commit(ctx, txn.Txn{
+		If: []clientv3.Cmp{r.gathering(), r.notFull(), txn.Absent(r.member)},
+		Then: []clientv3.Op{
 			round, clientv3.OpGet(r.dir+keys.PartiesDir, clientv3.WithPrefix(), clientv3.WithCountOnly()),
 			clientv3.OpPut(r.barrier.roundKey(), fmt.Sprint(b.parties)),
-			b.session.put(r.member, keys.JSON(keys.PartyValue{Holder: b.session.holder(b.reason), Confirms: true})),
+			b.session.put(r.member, keys.JSON(keys.PartyValue{Holder: holderOf(b.session, b.reason), Confirms: true})),
 		},
-		[]clientv3.Op{clientv3.OpGet(r.member)})
+		Else: []clientv3.Op{clientv3.OpGet(r.member)},
+	})
 	if err != nil {
 		return err
 	}
@@ -88,10 +90,13 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 	if r.isIn() {
 		still = append(still, txn.CreatedAt(r.member, r.revision))
 	}
-	resp, err := r.session.transact(ctx, still, []clientv3.Op{
-		clientv3.OpGet(r.barrier.roundKey()), clientv3.OpGet(r.dir + keys.Outcome),
-		clientv3.OpGet(r.dir+keys.PartiesDir, clientv3.WithPrefix()),
-	}, nil)
+	resp, err := r.session.store.commit(ctx, txn.Txn{
+		If: still,
+		Then: []clientv3.Op{
+			clientv3.OpGet(r.barrier.roundKey()), clientv3.OpGet(r.dir + keys.Outcome),
+			clientv3.OpGet(r.dir+keys.PartiesDir, clientv3.WithPrefix()),
+		},
+	})
 	if err != nil {
 		return now, err
 	}
@@ -111,7 +116,7 @@ func (r *Round) read(ctx context.Context) (now roundState, err error) {
 // try the next round.
 func (r *Round) await(ctx context.Context) (_ *Round, err error) {
 	w := &roundWatch{Round: r}
-	err = r.session.follow(ctx, r.dir, w.poll, w.apply, clientv3.WithPrefix())
+	err = r.session.watches.Follow(ctx, r.dir, w.poll, w.apply, clientv3.WithPrefix())
 	if err == nil && r.isIn() && r.outcome != keys.RoundReady {
 		_, err = r.exit(ctx)
 	}
@@ -138,7 +143,7 @@ func (r *Round) ending(outcome string) []clientv3.Op {
 // breakUp breaks the round, and reports whether this call did so. If the conditions do not hold, another party ends it,
 // and the watch shows that.
 func (r *Round) breakUp(ctx context.Context, conditions ...clientv3.Cmp) (done bool, err error) {
-	resp, err := r.session.transact(coordv1.WithReserve(ctx), append(conditions, r.gathering()), r.ending(keys.RoundBroken), nil)
+	resp, err := r.session.store.commit(coordv1.WithReserve(ctx), txn.Txn{If: append(conditions, r.gathering()), Then: r.ending(keys.RoundBroken)})
 	if err != nil || !resp.Succeeded {
 		return false, err
 	}
@@ -163,12 +168,14 @@ func (r *Round) refuse(ctx context.Context) error {
 // exit deletes the party's key and reports whether it was the last. The last one deletes all that remains of the round.
 func (r *Round) exit(ctx context.Context) (last bool, err error) {
 	members := r.dir + keys.PartiesDir
-	resp, err := r.session.transact(ctx,
-		[]clientv3.Cmp{
+	resp, err := r.session.store.commit(ctx, txn.Txn{
+		If: []clientv3.Cmp{
 			txn.Absent(members).WithRange(r.member),
 			txn.Absent(r.member + "\x00").WithRange(clientv3.GetPrefixRangeEnd(members)),
 		},
-		[]clientv3.Op{clientv3.OpDelete(r.dir, clientv3.WithPrefix())}, []clientv3.Op{clientv3.OpDelete(r.member)})
+		Then: []clientv3.Op{clientv3.OpDelete(r.dir, clientv3.WithPrefix())},
+		Else: []clientv3.Op{clientv3.OpDelete(r.member)},
+	})
 	return err == nil && resp.Succeeded, err
 }
 
@@ -188,14 +195,14 @@ func (r *Round) withdraw(ctx context.Context) error {
 func (r *Round) abandon() {
 	s := r.session
 	ctx := s.ctx
-	if s.attached {
+	if s.kind.servesOneCall() {
 		ctx = context.WithoutCancel(ctx)
 	}
 	if !r.sent || ctx.Err() != nil {
 		return
 	}
-	if s.try(ctx, r.withdraw) != nil {
-		s.spawn(func() { _ = r.withdraw(s.ctx) }) // ends when the store answers or with the session
+	if s.store.try(ctx, r.withdraw) != nil {
+		s.tasks.Go(func() { _ = r.withdraw(s.ctx) }) // ends when the store answers or with the session
 	}
 }
 
@@ -212,7 +219,7 @@ func (r *Round) leave(ctx context.Context) error {
 	var behind int64 // parties that have not left
 	cleared := false // by the last party
 	poll := func(ctx context.Context) (revision int64, done bool, err error) {
-		resp, err := r.session.read(ctx, clientv3.OpGet(r.dir+keys.Outcome), clientv3.OpGet(r.dir+keys.PartiesDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
+		resp, err := r.session.store.read(ctx, clientv3.OpGet(r.dir+keys.Outcome), clientv3.OpGet(r.dir+keys.PartiesDir, clientv3.WithPrefix(), clientv3.WithCountOnly()))
 		if err != nil {
 			return 0, false, err
 		}
@@ -220,10 +227,10 @@ func (r *Round) leave(ctx context.Context) error {
 		return resp.Header.Revision, cleared || behind == 0, nil
 	}
 	apply := func(_ context.Context, deleted []*clientv3.Event) (done bool, err error) {
-		cleared, behind = mentions(deleted, r.dir+keys.Outcome), behind-int64(len(deleted))
+		cleared, behind = watch.Mentions(deleted, r.dir+keys.Outcome), behind-int64(len(deleted))
 		return cleared || behind <= 0, nil
 	}
-	err := r.session.follow(ctx, r.dir, poll, apply, clientv3.WithPrefix(), clientv3.WithFilterPut())
+	err := r.session.watches.Follow(ctx, r.dir, poll, apply, clientv3.WithPrefix(), clientv3.WithFilterPut())
 	if err == nil && !cleared {
 		_, err = r.exit(ctx)
 	}

@@ -101,7 +101,7 @@ func (w *roundWatch) confirmIfFull(ctx context.Context) (opened bool, err error)
 	open := clientv3.OpTxn(othersConfirmed, w.ending(keys.RoundReady), nil)
 
 	stillIn := []clientv3.Cmp{w.gathering(), txn.CreatedAt(w.member, w.revision)}
-	resp, err := w.session.transact(coordv1.WithReserve(ctx), stillIn, []clientv3.Op{confirm, open}, nil)
+	resp, err := w.session.store.commit(coordv1.WithReserve(ctx), txn.Txn{If: stillIn, Then: []clientv3.Op{confirm, open}})
 	if err != nil {
 		return false, err
 	}

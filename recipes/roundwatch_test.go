@@ -112,7 +112,7 @@ func TestPartyOfAnEarlierReleaseCountsAsConfirmed(t *testing.T) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		enter := []clientv3.Op{clientv3.OpPut(b.roundKey(), fmt.Sprint(2)), f.session.put(earlier.member, f.session.holder("").String())}
+		enter := []clientv3.Op{clientv3.OpPut(b.roundKey(), fmt.Sprint(2)), f.session.put(earlier.member, holderOf(f.session, "").String())}
 		if _, err := f.client.Txn(f.Context()).Then(enter...).Commit(); err != nil {
 			f.Fatal(err)
 		}

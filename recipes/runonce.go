@@ -53,7 +53,7 @@ func (m *Mutex) RunOnce(ctx context.Context, scheduled time.Time, f func(context
 		return false, errNoRunOnce
 	}
 	started := m.session.now()
-	record, err := jobrecord.ReadRecord(ctx, m.session.read, m.path)
+	record, err := jobrecord.ReadRecord(ctx, m.session.store.read, m.path)
 	if err != nil {
 		return false, m.notifyFailure(ctx, m.session.now()-started, false, err)
 	}
@@ -128,7 +128,7 @@ func (e *entry) noteInterruption(ctx context.Context, h jobrecord.History) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
 	defer cancel()
-	_, _ = e.session.applyHedged(coordv1.WithReserve(ctx), []clientv3.Cmp{e.guard()}, jobrecord.PutHistory(e.path, h))
+	_, _ = e.session.store.commit(coordv1.WithReserve(ctx), txn.Urgent([]clientv3.Cmp{e.guard()}, jobrecord.PutHistory(e.path, h)))
 }
 
 // beginIfDue begins a run, and returns the history with it. That is nil if the job has run for the due time, or on an error.
@@ -144,7 +144,7 @@ func (e *entry) beginIfDue(ctx context.Context, r *runRequest) (*jobrecord.Histo
 		}
 		history := record.SettledHistory(func(attempt string) bool { return attempt == e.attempt() })
 		if r.Schedule != "" && history.Schedule != "" && r.Schedule != history.Schedule {
-			e.session.warnOnce(fmt.Errorf("%w: %q last ran by %q, and this host has %q", ErrScheduleDiffers, e.name(), history.Schedule, r.Schedule))
+			warnOnce(e.session, fmt.Errorf("%w: %q last ran by %q, and this host has %q", ErrScheduleDiffers, e.name(), history.Schedule, r.Schedule))
 		}
 		if open := history.OpenTime(record.Last); r.TakesOpenTime && open.After(r.Due) && open.Before(time.Now()) {
 			r.Due = open.In(r.Due.Location())
@@ -184,7 +184,7 @@ func (e *entry) beginRun(ctx context.Context, r jobrecord.Record, scheduled time
 		puts = append(puts, clientv3.OpPut(ran, jobrecord.TimeText(r.Last)))
 	}
 	when := []clientv3.Cmp{e.guard(), txn.ModifiedAt(ran, r.Ran.GetModRevision()), txn.ModifiedAt(begun, r.Begun.GetModRevision())}
-	return e.session.applyHedged(ctx, when, puts...)
+	return txn.Applied(e.session.store.commit(ctx, txn.Urgent(when, puts...)))
 }
 
 // LastRun returns the time that SetLastRun last stored for the lock, or the zero time if there is none. Do not use
@@ -211,7 +211,7 @@ func (e *entry) finishRun(ctx context.Context, scheduled time.Time, ifSpace ...c
 func (e *entry) recordRun(ctx context.Context, scheduled time.Time, ifSpace []clientv3.Op) error {
 	text := jobrecord.TimeText(scheduled)
 	move := jobrecord.SettleUpTo(e.path, scheduled)
-	stored, refusal := e.session.applyHedged(coordv1.WithReserve(ctx), []clientv3.Cmp{e.guard()}, append(move, ifSpace...)...)
+	stored, refusal := txn.Applied(e.session.store.commit(coordv1.WithReserve(ctx), txn.Urgent([]clientv3.Cmp{e.guard()}, append(move, ifSpace...)...)))
 	if refusal == nil && !stored {
 		return e.lost()
 	}
@@ -219,7 +219,7 @@ func (e *entry) recordRun(ctx context.Context, scheduled time.Time, ifSpace []cl
 		return refusal
 	}
 	thisRun := clientv3.Compare(clientv3.Value(e.path+keys.Begun), "=", text)
-	stored, err := e.session.applyHedged(ctx, []clientv3.Cmp{e.guard(), thisRun}, clientv3.OpDelete(e.path+keys.Unfinished))
+	stored, err := txn.Applied(e.session.store.commit(ctx, txn.Urgent([]clientv3.Cmp{e.guard(), thisRun}, clientv3.OpDelete(e.path+keys.Unfinished))))
 	if stored || err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func (m *RWMutex) Downgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	r := w.otherMode()
 	ctx, stop := contexts.Merge(ctx, r.ctx)
 	defer stop()
-	resp, err := r.session.transact(ctx, []clientv3.Cmp{w.guard()}, leave, []clientv3.Op{clientv3.OpGet(r.key)})
+	resp, err := r.session.store.commit(ctx, txn.Txn{If: []clientv3.Cmp{w.guard()}, Then: leave, Else: []clientv3.Op{clientv3.OpGet(r.key)}})
 	if err == nil {
 		// The writer's key is gone. If the reader's key exists, an earlier try whose answer was lost has downgraded the
 		// hold.
@@ -124,7 +124,7 @@ func (m *RWMutex) TryUpgrade(ctx context.Context, h *Hold) (*Hold, error) {
 	ctx, stop := contexts.Merge(ctx, r.ctx)
 	defer stop()
 	u := upgrade{reader: r, writer: w, modified: r.revision}
-	err := r.session.retry(ctx, u.try)
+	err := r.session.store.repeat(ctx, u.try)
 	switch {
 	case errors.Is(err, ErrLocked):
 		w.cancel(err)

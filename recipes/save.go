@@ -59,7 +59,7 @@ func ResumeHold(ctx context.Context, client *clientv3.Client, saved string, o *S
 	if err != nil {
 		return nil, nil, err
 	}
-	h, err := s.resume(ctx, was)
+	h, err := resumeHold(ctx, s, was)
 	if err != nil {
 		s.Detach()
 		return nil, nil, fmt.Errorf("recipes: resume %s %s: %w", was.What, was.Path, err)
@@ -73,7 +73,7 @@ func (w savedHold) valid() bool {
 	return err == nil && w.Lease != clientv3.NoLease && w.Revision > 0 && strings.HasPrefix(w.Key, w.Path) && len(w.Key) > len(w.Path)
 }
 
-func (s *Session) resume(ctx context.Context, was savedHold) (*Hold, error) {
+func resumeHold(ctx context.Context, s *Session, was savedHold) (*Hold, error) {
 	if was.Epoch != s.epoch.Text {
 		return nil, &LostError{What: was.What + " " + was.Path, Err: ErrEpochChanged}
 	}

@@ -99,7 +99,7 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 	if weight < 1 {
 		return nil, fmt.Errorf("recipes: semaphore %s: weight %d is below 1", s.path, weight)
 	}
-	nested, err := s.session.nestedOn(ctx, func(hold *Hold) bool { return hold.entry.path == s.path })
+	nested, err := nestedOn(ctx, s.session, func(hold *Hold) bool { return hold.entry.path == s.path })
 	if err != nil {
 		return nil, s.failed(err)
 	}
@@ -146,7 +146,7 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 	// Replace only the limit that was read, so that a late try cannot overwrite another limit.
 	return s.do(ctx, "limit of", func(ctx context.Context) error {
 		for key, tried := s.path+keys.Limit, false; ; tried = true {
-			old, err := s.session.get(ctx, key)
+			old, err := txn.ReadKey(ctx, s.session.store.read, key)
 			if err != nil {
 				return err
 			}
@@ -157,7 +157,7 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 				ctx = coordv1.WithReserve(ctx)
 			}
 			put := clientv3.OpPut(key, strconv.FormatInt(limit, 10))
-			if set, err := s.session.applyIf(ctx, txn.ModifiedAt(key, old.GetModRevision()), put); set || err != nil {
+			if set, err := txn.Applied(s.session.store.commit(ctx, txn.When(txn.ModifiedAt(key, old.GetModRevision()), put))); set || err != nil {
 				return err
 			}
 		}

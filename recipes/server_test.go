@@ -119,7 +119,7 @@ func newFixtureOn(t *testing.T, store string, opts ...grpc.DialOption) *fixture 
 
 // awaitStore returns when the session knows that its store is coordd.
 func (s *Session) awaitStore(t *testing.T) {
-	for !coorddIsEtcd() && !s.onCoordd.Load() {
+	for !coorddIsEtcd() && !s.store.isCoordd.Load() {
 		if err := s.Valid(); err != nil || t.Context().Err() != nil {
 			t.Fatal(err)
 		}

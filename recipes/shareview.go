@@ -116,9 +116,9 @@ func (v *shareView) follow(ctx context.Context, registration *Hold) error {
 		return false, nil
 	}
 
-	// The watch lasts as long as the worker. With watchFor, the session would check its stream twice as often all that time.
+	// The watch lasts as long as the worker. With Await, the session would check its stream twice as often all that time.
 	s := registration.entry.session
-	return s.followWatch(ctx, s.watch(ctx, v.prefix, clientv3.WithPrefix()), poll, apply)
+	return s.watches.FollowWatch(ctx, s.watches.Watch(ctx, v.prefix, clientv3.WithPrefix()), poll, apply)
 }
 
 // apply applies the events that follow the last load, in their order.

@@ -87,7 +87,7 @@ func (w *shareWorker) awaitTasks() {
 // register takes the lock of the workers, if all that hold it have the same count: rule 1 in share.go.
 func (w *shareWorker) register(ctx context.Context) (*Hold, error) {
 	for {
-		revision, err := w.view.load(ctx, w.session.read)
+		revision, err := w.view.load(ctx, w.session.store.read)
 		if err != nil {
 			return nil, err
 		}

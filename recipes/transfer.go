@@ -49,7 +49,7 @@ func (l *Leadership) Transfer(ctx context.Context, candidate string) error {
 	}
 	ctx, stop := contexts.Merge(coordv1.WithReserve(ctx), e.session.ctx)
 	defer stop()
-	err := e.session.retry(ctx, func(ctx context.Context) error { return e.appoint(ctx, id) })
+	err := e.session.store.repeat(ctx, func(ctx context.Context) error { return e.appoint(ctx, id) })
 	if err != nil {
 		e.abandon()
 		return fmt.Errorf("recipes: transfer in %s: %w", e.path, err)
@@ -75,7 +75,7 @@ func (s successor) puts(key string, lease clientv3.LeaseID) []clientv3.Op {
 func (e *entry) appoint(ctx context.Context, id string) error {
 	from, to := e.path+keys.QueueDir+id, e.path+keys.HoldersDir+id
 	reads := []clientv3.Op{clientv3.OpGet(from), clientv3.OpGet(from + keys.AboutSuffix), clientv3.OpGet(to, clientv3.WithPrefix())}
-	found, err := e.session.hedged(ctx, txn.Txn{Then: reads})
+	found, _, err := e.session.store.send(ctx, txn.Txn{Then: reads, Urgent: true})
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (e *entry) offer(ctx context.Context, next successor) error {
 	}
 
 	offer := next.puts(next.key+keys.OfferSuffix, lease)
-	if !e.session.attached {
+	if !e.session.kind.servesOneCall() {
 		return e.handOver(ctx, next, e.deletes(), append(offer, e.session.put(e.tombstone(), "")))
 	}
 
@@ -163,7 +163,7 @@ func (p *grantRequest) acceptOffer(ctx context.Context) error {
 		return nil
 	}
 	h, key := p.holding, p.holding.key+keys.OfferSuffix
-	found, err := p.session.read(ctx, clientv3.OpGet(key), clientv3.OpGet(key+keys.AboutSuffix))
+	found, err := p.session.store.read(ctx, clientv3.OpGet(key), clientv3.OpGet(key+keys.AboutSuffix))
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/internal/txn"
+	"github.com/coordd/coordd/recipes/internal/watch"
 )
 
 // waiter is an entry on its way through a queue, until it is first.
@@ -89,7 +90,7 @@ func (w *waiter) enter(ctx context.Context, onlyIfFree bool) (*predecessor, erro
 	// Notify and Warn must be called before w waits. And a request that waits counts toward maxRequests, which a busy
 	// session needs for others. With several endpoints, a creation must not wait either: it cannot be hedged, and the
 	// wait would hide a silent member.
-	mayWait := s.options.Notify == nil && s.options.Warn == nil && len(s.requests) < maxRequests/2 && !s.hasSeveralEndpoints()
+	mayWait := s.options.Notify == nil && s.options.Warn == nil && len(s.store.inFlight) < maxRequests/2 && !s.store.canHedge()
 	switch {
 	case w.deniedKey != "":
 		commit = w.commitAsFallback
@@ -128,9 +129,9 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 		case onlyIfFree && plain:
 			return nil, ErrLocked
 		case onlyIfFree: // another entry came after the read of free: try again
-		case w.session.attached && w.mirror != "":
+		case w.session.kind.servesOneCall() && w.mirror != "":
 			// An earlier hold of this lease lost only its key in etcd's layout. Delete its other key.
-			if _, err := w.session.applyIf(ctx, txn.Absent(w.key), txn.DeletePrefixes(w.mirror)...); err != nil {
+			if _, err := w.session.store.commit(ctx, txn.When(txn.Absent(w.key), txn.DeletePrefixes(w.mirror)...)); err != nil {
 				return nil, err
 			}
 		default:
@@ -143,7 +144,7 @@ func (w *waiter) enqueue(ctx context.Context, onlyIfFree bool, commit committer)
 func (w *waiter) aheadAtEntry(ctx context.Context, created reply) (*predecessor, error) {
 	switch {
 	case !created.Succeeded: // the key was there
-		w.joined = w.session.attached
+		w.joined = w.session.kind.servesOneCall()
 		return w.ahead(ctx)
 	case created.turn != nil:
 		w.lastHeader.Store(created.turn)
@@ -181,7 +182,7 @@ func (w *waiter) settle(caller, ctx context.Context, ahead *predecessor, err err
 		w.notifyWaiting()
 		err = w.wait(ctx, ahead)
 	}
-	if err == nil && !w.session.attached {
+	if err == nil && !w.session.kind.servesOneCall() {
 		w.watchOwn(w.revision, ownWatchDelay)
 	}
 	if err == nil {
@@ -223,19 +224,19 @@ func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
 // two messages, while a watch takes five more.
 func (w *waiter) hasTurns() bool {
 	_, plain := w.queue.(prefixQueue)
-	return plain && w.session.reportsTurns()
+	return plain && reportsTurns(w.session)
 }
 
 // reportsTurns reports whether the session should call coord.v1.Turns. A new session that can hedge the call tries it before
 // it knows the store, because its watch could be at a silent member. etcd refuses the call, and nothing else happens.
-func (s *Session) reportsTurns() bool {
-	return s.isDirect() && (s.onCoordd.Load() || (!s.storeKnown.Load() && s.hasSeveralEndpoints()))
+func reportsTurns(s *Session) bool {
+	return s.store.isDirect() && (s.store.isCoordd.Load() || (!s.store.isKnown.Load() && s.store.canHedge()))
 }
 
 // usesTurnAsHint reports whether a lock in both layouts should wait for its turn in the queue of recipes, because that
 // wait takes fewer messages than a watch, and can be hedged. The turn grants nothing: a key in etcd's queue may be ahead.
 func (w *waiter) usesTurnAsHint(ahead *predecessor) bool {
-	return w.outlivesMirror && w.session.reportsTurns() && strings.HasPrefix(ahead.key, w.queue.ownPrefix())
+	return w.outlivesMirror && reportsTurns(w.session) && strings.HasPrefix(ahead.key, w.queue.ownPrefix())
 }
 
 // awaitTurn waits for one try until w is first in the queue of recipes. It returns nil if no turn came, for whatever reason.
@@ -243,13 +244,13 @@ func (w *waiter) usesTurnAsHint(ahead *predecessor) bool {
 // A silent member would hold up everybody behind w, and looks just like a long wait. So the request, which writes
 // nothing, is hedged. Its copies wait too, so there are only enough to get past a minority of silent members.
 func (w *waiter) awaitTurn(ctx context.Context) *pb.ResponseHeader {
-	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), w.session.requestTimeout())
+	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), w.session.store.timeout())
 	defer cancel()
 
 	var waiting atomic.Int32 // a call that has failed, as during an election, makes room for another one
 	maxCopies := min(txn.Endpoints(w.session.client)/2, maxTurnCopies)
 	another := func() bool { return int(waiting.Load()) <= maxCopies }
-	told, _ := hedgeIf(ctx, w.session, another, func(ctx context.Context, _ bool) (reply, error) { // the caller reads after an error
+	told, _ := hedge(ctx, w.session.store, another, func(ctx context.Context, _ bool) (reply, error) { // the caller reads after an error
 		waiting.Add(1)
 		defer waiting.Add(-1)
 		return w.untilTurn(ctx, txn.Txn{If: []clientv3.Cmp{w.guard()}})
@@ -268,13 +269,13 @@ const maxTurnCopies = 2
 // cannot appear later.
 func (w *waiter) untilTurn(ctx context.Context, t txn.Txn) (reply, error) {
 	var written txnRecorder
-	client, maxWait := w.session.client, w.session.requestTimeout()*3/4
+	client, maxWait := w.session.client, w.session.store.timeout()*3/4
 	_, _ = t.Commit(ctx, clientv3.NewKVFromKVClient(&written, client))
 	answer, err := coordv1.NewTurnsClient(client.ActiveConnection()).Enter(ctx, &coordv1.EnterRequest{
 		Txn: written.txn, Queue: []byte(w.queue.ownPrefix()), Key: []byte(w.key), WaitMs: uint32(maxWait.Milliseconds()),
 	}, written.options...)
 	if status.Code(err) == codes.Unimplemented { // the program of this member changes, from or to another one
-		w.session.onCoordd.Store(false)
+		w.session.store.isCoordd.Store(false)
 		return w.commit(ctx, t)
 	}
 	return reply{(*clientv3.TxnResponse)(answer.GetTxn()), answer.GetTurn()}, clientv3.ContextError(ctx, err)
@@ -297,11 +298,11 @@ func (r *txnRecorder) Txn(_ context.Context, txn *pb.TxnRequest, options ...grpc
 // awaitGone waits until p may be gone. That is a hint: the caller must read again.
 func (w *waiter) awaitGone(ctx context.Context, p predecessor) error {
 	from, to := w.watchRange(p)
-	opts, coordd := []clientv3.OpOption{clientv3.WithRange(to), clientv3.WithFilterPut()}, w.session.onCoordd.Load()
+	opts, coordd := []clientv3.OpOption{clientv3.WithRange(to), clientv3.WithFilterPut()}, w.session.store.isCoordd.Load()
 	if coordd {
 		opts = append(opts, clientv3.WithRev(p.seen+1))
 	}
-	for resp := range w.session.watchFor(ctx, from, opts...) {
+	for resp := range w.session.watches.Await(ctx, from, opts...) {
 		// If the revisions are equal, p existed when the watch began.
 		if resp.Err() == nil && resp.Created && !coordd && resp.Header.Revision != p.seen {
 			now, err := w.read(ctx, clientv3.OpGet(p.key, clientv3.WithKeysOnly()))
@@ -309,11 +310,11 @@ func (w *waiter) awaitGone(ctx context.Context, p predecessor) error {
 				return err
 			}
 		}
-		if news := after(p.seen, resp.Events); mentions(news, p.key) || mentions(news, w.key) {
+		if news := watch.After(p.seen, resp.Events); watch.Mentions(news, p.key) || watch.Mentions(news, w.key) {
 			return nil
 		}
 	}
-	return w.session.backoff(ctx, rewatchDelay)
+	return txn.Pause(ctx, w.session.client, watch.RetryDelay)
 }
 
 const (
@@ -335,9 +336,4 @@ func (w *waiter) watchRange(p predecessor) (from, to string) {
 		return min(p.key, w.key), max(p.key, w.key) + "\x00"
 	}
 	return p.key, ""
-}
-
-// mentions reports whether one of the events is about the key.
-func mentions(events []*clientv3.Event, key string) bool {
-	return slices.ContainsFunc(events, func(event *clientv3.Event) bool { return string(event.Kv.Key) == key })
 }

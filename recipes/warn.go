@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -23,16 +24,19 @@ func (o *object) warn(ctx context.Context, kinds *kindQuery) {
 		return
 	}
 	for _, warning := range o.readDisagreements(ctx, kinds) {
-		s.warnOnce(warning)
+		warnOnce(s, warning)
 	}
 }
 
+// toldWarnings has the text of each error that SessionOptions.Warn has heard.
+type toldWarnings struct{ sync.Map }
+
 // warnOnce passes a warning to SessionOptions.Warn, unless the session has done so before.
-func (s *Session) warnOnce(warning error) {
+func warnOnce(s *Session, warning error) {
 	if s.options.Warn == nil {
 		return
 	}
-	if _, told := s.warned.LoadOrStore(warning.Error(), true); !told {
+	if _, told := stateOf[toldWarnings](s).LoadOrStore(warning.Error(), true); !told {
 		s.options.Warn(warning)
 	}
 }
@@ -117,7 +121,7 @@ func (o *object) readOtherKindsInUse(ctx context.Context, q *kindQuery) (inUse [
 	}
 
 	if q.answers == nil {
-		resp, err := o.session.read(ctx, q.reads...)
+		resp, err := o.session.store.read(ctx, q.reads...)
 		if err != nil {
 			return nil
 		}

@@ -21,8 +21,8 @@ func TestSessionKnowsItsStore(t *testing.T) {
 	for _, header := range []metadata.MD{nil, metadata.Pairs(coordv1.ServerHeader, "")} {
 		f := newFixture(t)
 		s := f.openWatching(dial(t, f.client.Endpoints()[0]), header)
-		if s.onCoordd.Load() != (header != nil) {
-			t.Errorf("with the header %v, the session's onCoordd is %t", header, s.onCoordd.Load())
+		if s.store.isCoordd.Load() != (header != nil) {
+			t.Errorf("with the header %v, the session's onCoordd is %t", header, s.store.isCoordd.Load())
 		}
 	}
 }
@@ -37,7 +37,7 @@ func (f *fixture) openWatching(c *clientv3.Client, header metadata.MD) *Session 
 	}
 	f.Cleanup(func() { s.Close() })
 	<-leases.known
-	s.translated = true // so the session uses no turns
+	s.store.translatesKeys = true // so the session uses no turns
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // WithLock waits for the lock with this name, calls f once, and releases the lock. It waits through outages of the store
@@ -42,7 +43,7 @@ func Leader(ctx context.Context, client *clientv3.Client, name string) (string, 
 	s := AttachSession(ctx, client, clientv3.NoLease)
 	defer s.Close()
 	state, err := NewElection(s, name, nil).Leader(ctx)
-	return string(state.KV.GetValue()), s.explain(err)
+	return string(state.KV.GetValue()), txn.Explain(s.client, err)
 }
 
 // RunOnce is [WithLock] for a job that every host starts. It calls f unless the job has run for the scheduled time or a

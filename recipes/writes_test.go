@@ -209,7 +209,7 @@ func (f *fixture) compactBehind(proxy *tcpProxy, s *Session) {
 		f.Fatal(err)
 	}
 	proxy.partition(false)
-	if err := s.retry(f.Context(), func(ctx context.Context) error {
+	if err := s.store.repeat(f.Context(), func(ctx context.Context) error {
 		_, err := s.client.Get(ctx, "/")
 		return err
 	}); err != nil {

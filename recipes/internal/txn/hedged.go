@@ -2,13 +2,22 @@ package txn
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync/atomic"
+	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/internal/hedging"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // Sender commits a transaction that is safe to repeat. repeated reports that an earlier copy may have been applied.
@@ -51,4 +60,31 @@ func Endpoints(kv clientv3.KV) int {
 		return len(c.Endpoints())
 	}
 	return 1
+}
+
+// Pause waits for d. If ctx ends before, it returns why.
+func Pause(ctx context.Context, client *clientv3.Client, d time.Duration) error {
+	if retry.Sleep(ctx, d) {
+		return nil
+	}
+	return Explain(client, context.Cause(ctx))
+}
+
+// dialErrorTimeout limits the request that finds out why there is no connection.
+const dialErrorTimeout = 50 * time.Millisecond
+
+// Explain adds to a timeout error why there is no connection: etcd's client retries without reporting the reason.
+func Explain(client *clientv3.Client, err error) error {
+	conn := client.ActiveConnection()
+	if conn == nil || conn.GetState() == connectivity.Ready || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), dialErrorTimeout)
+	defer cancel()
+	_, why := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(reserved.Epoch), Serializable: true})
+	if status.Code(why) != codes.Unavailable {
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, status.Convert(why).Message())
 }

@@ -73,3 +73,12 @@ func ReadKeys(ctx context.Context, read Reader, keys []string, at int64) (found 
 	}
 	return found, nil
 }
+
+// ReadKey returns one key, or nil if it does not exist.
+func ReadKey(ctx context.Context, read Reader, key string) (*mvccpb.KeyValue, error) {
+	resp, err := read(ctx, clientv3.OpGet(key))
+	if err != nil {
+		return nil, err
+	}
+	return Key(resp, 0), nil
+}

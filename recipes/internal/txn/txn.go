@@ -14,6 +14,9 @@ import (
 type Txn struct {
 	If         []clientv3.Cmp
 	Then, Else []clientv3.Op
+
+	// Urgent marks a transaction that finishes work, or that others wait for. A session does not limit its hedged copies.
+	Urgent bool
 }
 
 // Commit sends t once. The answer is linearizable.
@@ -34,6 +37,16 @@ func (t Txn) OnlyReads() bool {
 // When returns the transaction that applies ops if a condition holds.
 func When(condition clientv3.Cmp, ops ...clientv3.Op) Txn {
 	return Txn{If: []clientv3.Cmp{condition}, Then: ops}
+}
+
+// Urgent returns the urgent transaction that applies ops if all conditions hold.
+func Urgent(conditions []clientv3.Cmp, ops ...clientv3.Op) Txn {
+	return Txn{If: conditions, Then: ops, Urgent: true}
+}
+
+// Applied reduces the result of a commit to whether its conditions held.
+func Applied(resp *clientv3.TxnResponse, err error) (bool, error) {
+	return err == nil && resp.Succeeded, err
 }
 
 // Exists compares that a key exists.

@@ -1,4 +1,4 @@
-package recipes
+package watch
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -16,9 +17,9 @@ import (
 // wait that lasts gets a second watch. The second watches of a session share its spare stream, which the session keeps at
 // another member than its main stream.
 
-// watchTwice is watch with a second watch, which begins after hedgeDelay. It yields each event once, from the watch that has
+// watchTwice is Watch with a second watch, which begins after HedgeDelay. It yields each event once, from the watch that has
 // it first, and the creations of both. It ends with the first watch.
-func (s *Session) watchTwice(ctx context.Context, key string, opts ...clientv3.OpOption) iter.Seq[clientv3.WatchResponse] {
+func (s *Streams) watchTwice(ctx context.Context, key string, opts ...clientv3.OpOption) iter.Seq[clientv3.WatchResponse] {
 	return func(yield func(clientv3.WatchResponse) bool) {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
@@ -35,8 +36,8 @@ func (s *Session) watchTwice(ctx context.Context, key string, opts ...clientv3.O
 				}
 			}
 		}
-		go forward(s.watch(ctx, key, opts...))
-		second := time.AfterFunc(s.hedgeDelay(), func() { forward(s.secondWatch(ctx, key, opts...)) })
+		go forward(s.Watch(ctx, key, opts...))
+		second := time.AfterFunc(s.HedgeDelay, func() { forward(s.secondWatch(ctx, key, opts...)) })
 		defer second.Stop()
 
 		var yielded int64 // revision of the latest event
@@ -45,7 +46,7 @@ func (s *Session) watchTwice(ctx context.Context, key string, opts ...clientv3.O
 			case <-ctx.Done():
 				return
 			case resp := <-responses:
-				resp.Events = after(yielded, resp.Events)
+				resp.Events = After(yielded, resp.Events)
 				if len(resp.Events) > 0 {
 					yielded = resp.Events[len(resp.Events)-1].Kv.ModRevision
 				}
@@ -59,15 +60,15 @@ func (s *Session) watchTwice(ctx context.Context, key string, opts ...clientv3.O
 
 // secondWatch watches on the spare stream, and begins again when that fails. It ends with ctx, or if the revision at which it
 // must start is compacted.
-func (s *Session) secondWatch(ctx context.Context, key string, opts ...clientv3.OpOption) iter.Seq[clientv3.WatchResponse] {
+func (s *Streams) secondWatch(ctx context.Context, key string, opts ...clientv3.OpOption) iter.Seq[clientv3.WatchResponse] {
 	return func(yield func(clientv3.WatchResponse) bool) {
 		s.spare.first.Do(func() {
-			s.spare.current.Store(newWatchStream(context.WithoutCancel(s.ctx), 1))
-			s.spawn(s.checkSpareStream)
+			s.spare.current.Store(newStream(context.WithoutCancel(s.Session), 1))
+			s.Tasks.Go(s.checkSpareStream)
 		})
 
 		// The first try is short, because both streams may be at the silent member. Later ones allow for a slow store.
-		timeout, backoff := s.hedgeDelay(), rewatchDelay
+		timeout, backoff := s.HedgeDelay, RetryDelay
 		for {
 			for resp := range s.watchOn(ctx, &s.spare.current, timeout, key, opts...) {
 				if resp.CompactRevision != 0 {
@@ -76,7 +77,7 @@ func (s *Session) secondWatch(ctx context.Context, key string, opts ...clientv3.
 				if resp.Canceled {
 					continue // the first watch may still work
 				}
-				backoff = rewatchDelay
+				backoff = RetryDelay
 				if !yield(resp) {
 					return
 				}
@@ -85,7 +86,7 @@ func (s *Session) secondWatch(ctx context.Context, key string, opts ...clientv3.
 			if !retry.Sleep(ctx, backoff) {
 				return
 			}
-			timeout, backoff = min(2*timeout, s.requestTimeout()), min(2*backoff, s.checkPeriod())
+			timeout, backoff = min(2*timeout, s.RequestTimeout), min(2*backoff, s.CheckPeriod())
 		}
 	}
 }
@@ -93,17 +94,17 @@ func (s *Session) secondWatch(ctx context.Context, key string, opts ...clientv3.
 // checkSpareStream creates a watch on the spare stream from time to time, while that is in use. This ends a stream whose
 // member is silent or behind. It also shows where the stream is: after a lost connection, etcd's client resumes it at any
 // member without notice.
-func (s *Session) checkSpareStream() {
-	if s.epoch.denied != nil {
+func (s *Streams) checkSpareStream() {
+	if !s.WatchesEpoch {
 		return // the session has no key that it surely may watch
 	}
 
-	for retry.Sleep(s.ctx, s.checkPeriod()) {
+	for retry.Sleep(s.Session, s.CheckPeriod()) {
 		stream := s.spare.current.Load()
 		if stream.watches.Load() == 0 {
 			continue
 		}
-		for resp := range s.watchOn(s.ctx, &s.spare.current, s.requestTimeout(), EpochKey) {
+		for resp := range s.watchOn(s.Session, &s.spare.current, s.RequestTimeout, reserved.Epoch) {
 			if !resp.Canceled {
 				break
 			}
@@ -122,7 +123,7 @@ const (
 // spareStream is the stream of a session's second watches.
 type spareStream struct {
 	first   sync.Once // sets current, and starts the checks
-	current atomic.Pointer[watchStream]
+	current atomic.Pointer[stream]
 
 	mu      sync.Mutex // guards the rest
 	moves   int        // since the stream was last seen at another member than the main stream
