@@ -570,7 +570,7 @@ func TestWaiterReadsTheKeyAhead(t *testing.T) {
 	m := f.mutex(f.session, "one")
 	held := f.lock(m)
 	e := m.newWaiter(fence.Exclusive)
-	ahead, err := e.enqueue(t.Context(), false, e.commit)
+	ahead, err := e.enqueue(t.Context(), mayWait, e.commit)
 	if err != nil {
 		t.Fatal(err)
 	}

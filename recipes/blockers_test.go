@@ -45,13 +45,13 @@ func numbered(format string, n int) (keys []string) {
 // listed returns the places of a name, as a client lists them.
 func (f *fixture) listed(c *clientv3.Client, name string) []Place {
 	f.Helper()
-	all, err := listKind(f.Context(), c, lockKind, DefaultLockPrefix)
+	all, err := Tools.ListNames(f.Context(), c, Tools.Kinds(), nil) // in etcd's layout, a place with a value counts as a candidate
 	if err != nil {
 		f.Fatal(err)
 	}
-	for _, l := range all {
-		if l.Name == name {
-			return l.Places
+	for _, of := range all {
+		if i := slices.IndexFunc(of.Listings, func(l Listing) bool { return l.Name == name }); i >= 0 {
+			return of.Listings[i].Places
 		}
 	}
 	return nil

@@ -14,16 +14,16 @@ import (
 )
 
 // claimOf makes a claim from a token alone.
-func (f *fixture) claimOf(token fence.Token, name string) *Claim {
+func (f *fixture) claimOf(token fence.Token, name string) *RemoteHold {
 	f.Helper()
-	c, err := NewClaim(f.client, token, name)
+	c, err := NewRemoteHold(f.client, token, name)
 	if err != nil {
 		f.Fatal(err)
 	}
 	return c
 }
 
-func (f *fixture) checkStanding(c *Claim, want Standing) {
+func (f *fixture) checkStanding(c *RemoteHold, want Standing) {
 	f.Helper()
 	if got, _, err := c.Standing(f.Context()); err != nil || got != want {
 		f.Errorf("Standing of %s = %d, want %d: %v", c.key, got, want, err)
@@ -140,7 +140,7 @@ func TestStandingOfReadersAndWriters(t *testing.T) {
 				name := f.options.Prefix + what
 				m := NewRWMutex(f.session, name, nil)
 				var h *Hold
-				var c *Claim
+				var c *RemoteHold
 				for _, take := range steps {
 					before := c
 					h = f.mustHold(take(m, h))
@@ -225,7 +225,7 @@ func TestClaimLeads(t *testing.T) {
 	})
 }
 
-// NewClaim refuses tokens that are not of the named lock.
+// NewRemoteHold refuses tokens that are not of the named lock.
 func TestWrongTokens(t *testing.T) {
 	f := newFixture(t)
 	attempt := keys.NewAttempt()
@@ -242,7 +242,7 @@ func TestWrongTokens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := NewClaim(f.client, token, c.name); !errors.Is(err, ErrWrongToken) {
+		if _, err := NewRemoteHold(f.client, token, c.name); !errors.Is(err, ErrWrongToken) {
 			t.Errorf("NewClaim with %s: %v, want ErrWrongToken", what, err)
 		}
 	}

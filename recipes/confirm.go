@@ -21,13 +21,13 @@ const confirmTimeout = 10 * time.Second
 // another cluster or name, and fence.ErrTryAgain if the store has not answered within 10 s, or has refused to.
 func Confirm(client *clientv3.Client, name string) fence.Confirm {
 	return func(ctx context.Context, token fence.Token) error {
-		claim, err := NewClaim(client, token, name)
+		hold, err := NewRemoteHold(client, token, name)
 		if err != nil {
 			return errors.Join(fence.ErrIncomparable, err)
 		}
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
-		switch standing, _, err := claim.Standing(ctx); {
+		switch standing, _, err := hold.Standing(ctx); {
 		case err != nil:
 			return fmt.Errorf("%w: %w", fence.ErrTryAgain, err)
 		case standing == OtherCluster:

@@ -79,7 +79,7 @@
 //   - BorrowSession acquires for a client that renews its lease itself. An Attempt, from NewAttempt, ends what such a
 //     session has begun. SessionOptions.Leases, MutexOptions.EndsWithEtcdKey and Hold.Header serve such a server too.
 //   - ResumeSession continues a session without its holds, after Session.Detach.
-//   - A Claim knows an acquisition only by its token: NewClaim tells its Standing, and acts for its holder.
+//   - A Claim knows an acquisition only by its token: NewRemoteHold tells its Standing, and acts for its holder.
 //     Hold.GivenUp tells the holder of that.
 //   - InPermittedLayout chooses a Layout by the permissions of a user.
 //   - ReadEpoch and BumpEpoch are for restores of backups. HedgeLogins is for clients that Connect has not made.

@@ -59,17 +59,17 @@ func (o *ElectionOptions) Validate() error {
 // If the user may write the keys below <name>/, a leader also has a key there, which excludes the leaders of etcd's library
 // and etcdctl. Their waiting candidates come before ours, even before the successor of a transfer.
 type Election struct {
-	contended
+	acquirable
 	leaders string    // prefix of the candidates' keys; the oldest key leads
 	mirror  *Election // the same name in etcd's layout, with ElectionOptions.BothLayouts
 
-	takesLeaderKey bool // if the user may write it: see campaign.go
+	takesLeaderKey bool // if the user may write it: see election_campaign.go
 }
 
 // NewElection returns the election with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewElection(s *Session, name string, o *ElectionOptions) *Election {
 	options := withDefaults(o)
-	e := &Election{contended: contended{newObject(s, electionKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
+	e := &Election{acquirable: acquirable{newObject(s, electionKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
 	e.leaders = e.path + keys.HoldersDir
 	e.takesLeaderKey = options.Prefix == DefaultElectionPrefix && !options.NoEtcdKey && !options.BothLayouts
 	if options.EtcdLayout {
@@ -98,31 +98,12 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Leadership, err
 	case e.mirror != nil:
 		return e.campaignInBothLayouts(ctx, value)
 	}
-	return e.campaignInOwnLayout(ctx, value, false)
+	return e.campaignInOwnLayout(ctx, value, mayWait)
 }
 
 // checkCandidate returns the error of an invalid name, option or value.
 func (e *Election) checkCandidate(value string) error {
 	return errors.Join(e.err, checkValue(e.session, value))
-}
-
-func (e *Election) campaignInEtcdLayout(caller context.Context, attempt, value string, queue waitQueue) (*Leadership, error) {
-	if err := e.mayBegin(caller); err != nil {
-		return nil, err
-	}
-	w, _ := e.waiterInEtcdLayout(attempt, value)
-	w.queue = queue
-	ctx, stop := contexts.Merge(caller, w.ctx)
-	defer stop()
-	ahead, err := w.enqueue(ctx, false, w.commit)
-	entered := w.lastHeader.Load()
-	if err == nil && w.joined && w.value != value {
-		err = e.Resume(w.key, w.revision).proclaim(ctx, value)
-	}
-	if err := w.settle(caller, ctx, ahead, err); err != nil {
-		return nil, err
-	}
-	return newLeadership(newHold(w.entry, fence.Exclusive, w.revision, nil), entered), nil
 }
 
 // RunForever campaigns, calls lead when elected, resigns after lead has returned, and campaigns again. The context of

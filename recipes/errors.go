@@ -112,10 +112,3 @@ func isDefinite(err error) bool {
 	answers := []error{ErrLost, ErrLocked, ErrAttemptTaken, ErrNoCandidate, ErrKeyDeleted, ErrNotQueue, ErrInDoubt, ErrAlreadyHeld}
 	return slices.ContainsFunc(answers, func(d error) bool { return errors.Is(err, d) })
 }
-
-// errReadMore is the error of an granter that must read more before it can decide.
-var errReadMore = errors.New("recipes: read more")
-
-// errTurnIsNear is the refusal of a try whose named attempt waits already, although there is enough for it and for all
-// ahead of it. A borrowed session then awaits the grant, which takes no release.
-var errTurnIsNear = fmt.Errorf("%w: the attempt is in the queue", ErrLocked)

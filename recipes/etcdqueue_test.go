@@ -408,7 +408,7 @@ func TestEvictWithPermissionForOneLayout(t *testing.T) {
 				return evict(ctx, operator, places[0])
 			},
 			"released": func(h *Hold) error {
-				c, err := NewClaim(operator, h.Token(), "released")
+				c, err := NewRemoteHold(operator, h.Token(), "released")
 				if err != nil {
 					return err
 				}

@@ -24,6 +24,9 @@ type Holder struct {
 	BothLayouts bool `json:"both_layouts,omitempty"`
 }
 
+// String returns h as one line of JSON.
+func (h Holder) String() string { return keys.JSON(h) }
+
 // holderOf returns the session's owner as the Holder of an attempt that begins now.
 func holderOf(s *Session, reason string) keys.Holder {
 	return keys.Holder{Host: s.host, PID: os.Getpid(), Identity: s.options.Identity, Reason: reason, Since: time.Now().UTC()}
@@ -37,6 +40,3 @@ func (o *object) holder() keys.Holder {
 	}
 	return who
 }
-
-// String returns h as one line of JSON.
-func (h Holder) String() string { return keys.JSON(h) }

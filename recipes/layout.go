@@ -1,99 +1,163 @@
 package recipes
 
 import (
-	"errors"
+	"slices"
+	"strings"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Layout says where a lock or an election has its keys.
-type Layout int
-
-// The layouts. The keys below /coordd/ are the lock. The key below <name>/ is a mirror that excludes etcd's tools.
-const (
-	LayoutBoth Layout = iota
-	LayoutOwn         // only below /coordd/
-	LayoutEtcd        // only below <name>/
-)
-
-// InPermittedLayout calls use with LayoutBoth. As long as the store denies the permission, it calls use again with the
-// next fallback. It returns what the last call has returned.
+// A lock or an election has its keys in our own layout, below /coordd/, in etcd's layout, below <name>/, or in both. In both, the
+// key that its hold shows is the entry's key, and the other one is its mirror.
 //
-// A caller that ends in LayoutEtcd does not exclude the programs that use this package with its defaults.
-func InPermittedLayout[T any](use func(Layout) (T, error), fallbacks ...Layout) (T, error) {
-	result, err := use(LayoutBoth)
-	for _, layout := range fallbacks {
-		if !errors.Is(err, rpctypes.ErrPermissionDenied) {
-			break
-		}
-		result, err = use(layout)
-	}
-	return result, err
+// The files layout*.go decide which keys an entry has, and what each of them means. The files entry*.go, which create, watch
+// and remove entries, never ask which layout that is.
+
+// layout is what differs between the two layouts in which an entry can have its key.
+type layout interface {
+	// name returns the name that a caller has given for a path.
+	name(path string) string
+	// checkSession returns why a session cannot have entries here, or nil.
+	checkSession(s *Session) error
+
+	// ownKey returns the key of e in our own layout, below which others ask for its release, or "" if it has none.
+	ownKey(e *entry) string
+	// tombstone returns the key that stops a late creation of e, or "" if there can be none.
+	tombstone(e *entry) string
+
+	// onlyIfNew adds conditions to the creation of e, and to its Else the reads for recognize.
+	onlyIfNew(e *entry, t txn.Txn) txn.Txn
+	// recognize returns the error of a creation that has changed nothing, or nil. found is e's key, if that exists.
+	recognize(e *entry, found *mvccpb.KeyValue, answers []*pb.ResponseOp) error
+
+	// deleteKey returns the deletion of an entry's key, and of all that belongs below it.
+	deleteKey(key string, opts ...clientv3.OpOption) clientv3.Op
+	// leftovers returns the prefixes that e must still delete after another client has deleted its key.
+	leftovers(e *entry) []string
 }
 
-// mirrorRule says when a lock has a second key, in the layout other than that of the key which its hold shows.
-type mirrorRule int
+func (o *object) layout() layout {
+	if o.inEtcdLayout() {
+		return etcdLayout{}
+	}
+	return ownLayout{}
+}
 
-const (
-	mirrorNever       mirrorRule = iota
-	mirrorIfPermitted            // if its user may read and write the keys below <name>/
-	mirrorAlways                 // or else the acquisition fails
-)
+// inEtcdLayout is for the calls that etcd's layout does not support.
+func (o *object) inEtcdLayout() bool { return keys.IsEtcdPath(o.path) }
 
-// mirrorRule returns the rule that the options ask for, or byDefault if they leave it open.
-func (o *MutexOptions) mirrorRule(byDefault mirrorRule) mirrorRule {
+// ownLayout has a directory of its own for each name. So it has room for tombstones, and for keys below an entry.
+type ownLayout struct{}
+
+func (ownLayout) name(path string) string       { return keys.Name(path) }
+func (ownLayout) checkSession(s *Session) error { return s.epoch.denied }
+func (ownLayout) ownKey(e *entry) string        { return e.key }
+func (ownLayout) tombstone(e *entry) string     { return keys.Tombstone(e.path, e.attempt()) }
+
+func (l ownLayout) onlyIfNew(e *entry, t txn.Txn) txn.Txn {
+	tombstone := l.tombstone(e)
+	t.If = append(t.If, txn.Absent(tombstone), e.session.epoch.Unchanged())
+	t.Else = append(t.Else, clientv3.OpGet(tombstone, clientv3.WithKeysOnly()), clientv3.OpGet(EpochKey))
+	return t
+}
+
+func (ownLayout) recognize(e *entry, found *mvccpb.KeyValue, answers []*pb.ResponseOp) error {
+	tombstone, epoch := txn.First(answers), txn.First(answers[1:])
+	if err := e.session.sameEpoch(epoch); err != nil {
+		return err
+	}
+
 	switch {
-	case o.BothLayouts:
-		return mirrorAlways
-	case o.NoEtcdKey, o.EtcdLayout, o.Prefix != DefaultLockPrefix:
-		return mirrorNever
+	case found == nil && tombstone != nil:
+		return e.lost()
+	case found != nil && found.Lease != int64(e.session.lease):
+		e.unanswered = 0 // do not remove the other session's key
+		return ErrAttemptTaken
 	}
-	return byDefault
+	return nil
 }
 
-// inItsLayout calls enter with the lock in the layout that its rule gives it. If the store refuses that layout and the
-// rule allows another, it calls enter again. It returns what the last call has returned.
-func (l *lock) inItsLayout(enter func(in *lock) error) error {
-	switch {
-	case l.mirrorRule != mirrorIfPermitted:
-		return enter(l)
-	case l.attempt != "": // after a wrong guess, the acquisition would have to begin again under another name
-		return l.inPermittedLayout(func(layout Layout) error { return enter(l.in(layout)) })
+func (ownLayout) deleteKey(key string, opts ...clientv3.OpOption) clientv3.Op {
+	return clientv3.OpDelete(key, append(opts, clientv3.WithPrefix())...)
+}
+
+func (ownLayout) leftovers(e *entry) []string { return append(slices.Clip(e.relatedKeys), e.key+"/") }
+
+// etcdLayout is a queue of all keys below <name>/. Any further key there would be a waiter, so it has no tombstones. Its users
+// need no permission for the epoch.
+type etcdLayout struct{}
+
+func (etcdLayout) name(path string) string     { return strings.TrimSuffix(path, "/") }
+func (etcdLayout) checkSession(*Session) error { return nil }
+func (etcdLayout) ownKey(e *entry) string      { return e.mirror }
+func (etcdLayout) tombstone(*entry) string     { return "" }
+
+func (etcdLayout) onlyIfNew(e *entry, t txn.Txn) txn.Txn {
+	if e.mirror != "" {
+		t.If = append(t.If, txn.Absent(e.mirror))
+		t.Else = append(t.Else, clientv3.OpGet(e.mirror, clientv3.WithKeysOnly()))
 	}
-	return l.inLikelyLayout(enter)
+	return t
 }
 
-// inPermittedLayout is InPermittedLayout with the fallback that the lock's rule allows.
-func (l *lock) inPermittedLayout(use func(Layout) error) error {
-	var fallbacks []Layout
-	if l.mirrorRule == mirrorIfPermitted {
-		fallbacks = []Layout{LayoutOwn}
+func (etcdLayout) recognize(e *entry, found *mvccpb.KeyValue, answers []*pb.ResponseOp) error {
+	if found != nil && txn.First(answers) == nil { // a program that knows only etcd's layout has put the key
+		e.mirror, e.relatedKeys = "", nil
 	}
-	_, err := InPermittedLayout(func(layout Layout) (struct{}, error) { return struct{}{}, use(layout) }, fallbacks...)
-	return err
+	return nil
 }
 
-// in returns a copy of the lock, without its second key for LayoutOwn.
-func (l *lock) in(layout Layout) *lock {
-	copied := *l
-	if layout == LayoutOwn {
-		copied.mirrorPath, copied.outlivesMirror = "", false
+// deleteKey deletes no prefix, because the keys of other attempts may begin with this one.
+func (etcdLayout) deleteKey(key string, opts ...clientv3.OpOption) clientv3.Op {
+	return clientv3.OpDelete(key, opts...)
+}
+
+func (etcdLayout) leftovers(e *entry) []string {
+	if e.session.kind.hasOneAttempt() { // the next acquisition of the lease may have the same keys by now
+		return nil
 	}
-	return &copied
+	return e.relatedKeys
 }
 
-// Mutex returns the options for this layout. In LayoutBoth, o.EtcdLayout still chooses the key that the hold shows.
-func (l Layout) Mutex(o MutexOptions) *MutexOptions {
-	o.BothLayouts, o.NoEtcdKey = l == LayoutBoth, l == LayoutOwn
-	if !o.BothLayouts {
-		o.EtcdLayout = l == LayoutEtcd
+// entryKeys are the keys of an entry.
+type entryKeys struct {
+	key         string
+	mirror      string   // its key in the other layout, or ""
+	relatedKeys []string // removed with key: the mirror, and other keys that the attempt has or may get
+
+	// outlivesMirror says that the entry's value has the field mirrored: see keys.EntryValue. It is unchanged once the
+	// entry has a revision.
+	outlivesMirror bool
+}
+
+// alsoRemove adds a key that is removed with the entry. Call it only before other goroutines use the entry.
+func (k *entryKeys) alsoRemove(key string) {
+	if !slices.Contains(k.relatedKeys, key) {
+		k.relatedKeys = append(k.relatedKeys, key)
 	}
-	return &o
 }
 
-// Election returns the options of an election in this layout.
-func (l Layout) Election() *ElectionOptions {
-	return &ElectionOptions{BothLayouts: l == LayoutBoth, NoEtcdKey: l == LayoutOwn, EtcdLayout: l == LayoutEtcd}
+// vitalKeys returns the keys whose deletion ends the entry.
+func (k *entryKeys) vitalKeys() []string {
+	if k.mirror == "" || k.outlivesMirror {
+		return []string{k.key}
+	}
+	return []string{k.key, k.mirror}
 }
 
-func (e *entry) dependsOnEtcdKey() bool { return e.inEtcdLayout() || e.needsMirror() }
+// hasSecondKey reports whether the entry has a key in each layout.
+func (k *entryKeys) hasSecondKey() bool { return k.mirror != "" }
+
+// takeValue continues the entry with the value that an earlier creation has stored.
+func (e *entry) takeValue(value string) {
+	e.value = value
+	e.outlivesMirror = e.hasSecondKey() && keys.ParseEntryValue(value).Mirrored
+}
+
+func (e *entry) ownKey() string    { return e.layout().ownKey(e) }
+func (e *entry) tombstone() string { return e.layout().tombstone(e) }

@@ -74,10 +74,10 @@ func (l Locker) WithLock(
 func (l Locker) WithSemaphore(
 	ctx context.Context, client *clientv3.Client, name string, limit int64, f func(context.Context, fence.Token) error,
 ) error {
-	acquire := func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error) {
+	acquire := func(ctx context.Context, s *Session, o *callOptions, how waitMode) (*Hold, error) {
 		semaphore := NewSemaphore(s, name, &SemaphoreOptions{Limit: limit, Reason: l.Reason})
 		semaphore.call = o
-		return semaphore.acquire(ctx, 1, onlyIfFree)
+		return semaphore.acquire(ctx, 1, how)
 	}
 	return l.holdOnce(ctx, client, target{semaphoreKind, name}, acquire, passToken(f))
 }
@@ -87,12 +87,12 @@ func (l Locker) Lead(
 	ctx context.Context, client *clientv3.Client, name, value string, f func(context.Context, fence.Token) error,
 ) error {
 	election := target{electionKind, name}
-	campaign := func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error) {
+	campaign := func(ctx context.Context, s *Session, o *callOptions, how waitMode) (*Hold, error) {
 		enclosing, err := nestedOn(ctx, s, election.isHeldBy)
 		if err != nil {
 			return nil, err
 		}
-		if len(enclosing) > 0 && !onlyIfFree {
+		if len(enclosing) > 0 && how == mayWait {
 			return nil, ErrAlreadyHeld
 		}
 		e := NewElection(s, name, &ElectionOptions{Reason: l.Reason, NoEtcdKey: l.NoEtcdKey})
@@ -100,7 +100,7 @@ func (l Locker) Lead(
 		if err := e.checkCandidate(value); err != nil {
 			return nil, err
 		}
-		leadership, err := e.campaignInOwnLayout(ctx, value, onlyIfFree)
+		leadership, err := e.campaignInOwnLayout(ctx, value, how)
 		if err != nil {
 			return nil, err
 		}
@@ -126,15 +126,15 @@ func (l Locker) RunOnce(
 	return ran, err
 }
 
-// acquirer waits for a hold. With onlyIfFree it returns ErrLocked instead of waiting.
-type acquirer func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error)
+// acquirer waits for a hold. With tryOnly it returns ErrLocked instead of waiting.
+type acquirer func(ctx context.Context, s *Session, o *callOptions, how waitMode) (*Hold, error)
 
 // lockAcquirer acquires the Mutex with this name.
 func (l Locker) lockAcquirer(name string) acquirer {
-	return func(ctx context.Context, s *Session, o *callOptions, onlyIfFree bool) (*Hold, error) {
+	return func(ctx context.Context, s *Session, o *callOptions, how waitMode) (*Hold, error) {
 		mutex := NewMutex(s, name, &MutexOptions{Reason: l.Reason, NoEtcdKey: l.NoEtcdKey})
 		mutex.call = o
-		return mutex.acquire(ctx, fence.Exclusive, onlyIfFree)
+		return mutex.acquire(ctx, fence.Exclusive, how)
 	}
 }
 
@@ -165,15 +165,16 @@ func (l Locker) holdOnce(
 
 	ctx, stop := contexts.Merge(ctx, client.Ctx())
 	defer stop()
-	group := callerGroups.join(groupKey{client, l.sessionTiming()})
-	c := &caller{Locker: l, target: t, acquirer: acquire, group: group.callerGroup, began: time.Now()}
+
+	group := callGroups.join(groupKey{client, l.sessionTiming()})
+	c := &lockerCall{Locker: l, target: t, acquirer: acquire, group: group.callGroup, began: time.Now()}
 	hold, err := c.acquire(ctx)
 	if err != nil {
 		c.notifyFailure(ctx, err)
 		stop() // the wait is over, whatever has ended it
 		cleanup, cancel := contexts.ForCleanup(ctx)
 		defer cancel()
-		callerGroups.leave(cleanup, group, false)
+		callGroups.leave(cleanup, group, mayHaveKeys)
 		return err
 	}
 
@@ -182,7 +183,11 @@ func (l Locker) holdOnce(
 		cleanup, cancel := contexts.ForCleanup(ctx)
 		defer cancel()
 		err = errors.Join(err, releaseAfterWork(cleanup, hold))
-		callerGroups.leave(cleanup, group, err == nil && hold.leftNothing())
+		left := mayHaveKeys
+		if err == nil && hold.leftNothing() {
+			left = hasNoKeys
+		}
+		callGroups.leave(cleanup, group, left)
 		awaitLastEvent()
 	}()
 	awaitLastEvent = c.notifyHolding(hold)

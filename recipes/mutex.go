@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/coordd/coordd/proto/reserved"
@@ -85,36 +84,18 @@ func NewMutex(s *Session, name string, o *MutexOptions) *Mutex {
 // and readers: a writer waits for every earlier entry, a reader only for earlier writers. A writer of an RWMutex also
 // has a key among the readers, so that it keeps its position when it stops writing and continues to read.
 type lock struct {
-	contended
-	hasReaders     bool // of an RWMutex
-	mirrorRule     mirrorRule
-	mirrorPath     string // path of the lock in the other layout, "" if it is in one alone
-	outlivesMirror bool   // see mirror.go
-	isGuess        bool   // nothing has shown yet that this is the permitted layout: see guess.go
-
-	due time.Time // see JobStart.Lock
+	acquirable
+	lockLayout
+	hasReaders bool      // of an RWMutex
+	due        time.Time // see JobStart.Lock
 }
 
 // newLock returns a lock that follows the rule byDefault, unless its options name a layout or a prefix.
 func newLock(s *Session, name string, o *MutexOptions, byDefault mirrorRule) lock {
 	options := withDefaults(o)
-	l := lock{contended: contended{newObject(s, lockKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
-	mirrorPath := keys.EtcdPath(name)
-	if options.EtcdLayout {
-		l.path, l.err = keys.EtcdPath(name), options.Validate()
-		mirrorPath, _ = keys.Path(DefaultLockPrefix, name) // if the name is invalid there, nobody can lock it there
-	}
-	l.mirrorRule = options.mirrorRule(byDefault)
-	if l.mirrorRule != mirrorNever {
-		l.mirrorPath = mirrorPath
-		l.outlivesMirror = !options.EtcdLayout && !options.EndsWithEtcdKey
-	}
+	l := lock{acquirable: acquirable{newObject(s, lockKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
+	l.chooseLayout(name, &options, byDefault)
 	return l
-}
-
-// sharesQueue reports whether two locks of one store would exclude each other.
-func (l *lock) sharesQueue(other *lock) bool {
-	return l.path != "" && (l.path == other.path || l.path == other.mirrorPath) || l.mirrorPath != "" && l.mirrorPath == other.path
 }
 
 // Lock waits for the lock, of an RWMutex for writing, until ctx ends. Without contention it takes one commit. It retries
@@ -122,13 +103,13 @@ func (l *lock) sharesQueue(other *lock) bool {
 // leaves the queue: at once if the store answers, else as soon as it does. The error is a *LostError when the session
 // ended or somebody deleted the key in the queue.
 func (l *lock) Lock(ctx context.Context) (*Hold, error) {
-	return l.acquire(ctx, fence.Exclusive, false)
+	return l.acquire(ctx, fence.Exclusive, mayWait)
 }
 
 // TryLock takes the lock if nobody holds it or waits for it. Otherwise it returns ErrLocked. It then has written
 // nothing, unless it has raced with a lock in etcd's layout.
 func (l *lock) TryLock(ctx context.Context) (*Hold, error) {
-	return l.acquire(ctx, fence.Exclusive, true)
+	return l.acquire(ctx, fence.Exclusive, tryOnly)
 }
 
 // Do runs f while it holds the lock. The context of f ends with ctx and when ownership ends. Do releases the lock after
@@ -145,52 +126,60 @@ func (l *lock) WithHold(ctx context.Context, f func(context.Context, *Hold) erro
 	return do(ctx, l.Lock, carryToken(f))
 }
 
-func (l *lock) acquire(ctx context.Context, mode fence.Mode, onlyIfFree bool) (*Hold, error) {
+// acquire is Lock and TryLock, in either mode.
+func (l *lock) acquire(ctx context.Context, mode fence.Mode, how waitMode) (*Hold, error) {
 	if l.err != nil {
 		return nil, l.err
 	}
-	err := l.mayBegin(ctx)
-	if err != nil {
+	if err := l.mayBegin(ctx); err != nil {
 		return nil, err
 	}
-	reading := false // then a writer ahead waits for the caller, so the caller must not wait
-	if !onlyIfFree {
-		if reading, err = l.checkNested(ctx, mode); err != nil {
+
+	// Within a read lock of the same name, a writer ahead would wait for the caller. So the caller must not wait.
+	var isNestedReader bool
+	if how == mayWait {
+		var err error
+		if isNestedReader, err = l.checkNested(ctx, mode); err != nil {
 			return nil, l.failed(err)
 		}
 	}
-	w, err := l.waitInQueue(ctx, mode, onlyIfFree || reading)
-	if reading && errors.Is(err, ErrLocked) {
+	if isNestedReader {
+		how = tryOnly
+	}
+
+	w, err := l.waitInQueue(ctx, mode, how)
+	if isNestedReader && errors.Is(err, ErrLocked) {
 		return nil, l.failed(fmt.Errorf("%w: a writer waits for the enclosing reader", ErrAlreadyHeld))
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	hold := newHold(w.entry, mode, w.revision, nil)
 	hold.lock = l
 	return hold, nil
 }
 
 // waitInQueue returns a waiter that is first in the queue. After an error, the waiter is abandoned.
-func (l *lock) waitInQueue(caller context.Context, mode fence.Mode, onlyIfFree bool) (*waiter, error) {
-	entering, stop := contexts.Merge(caller, l.session.ctx)
+func (l *lock) waitInQueue(callCtx context.Context, mode fence.Mode, how waitMode) (*waiter, error) {
+	entering, stop := contexts.Merge(callCtx, l.session.ctx)
 	defer stop()
-	w, ahead, err := l.enter(entering, mode, onlyIfFree)
+	w, ahead, err := l.enter(entering, mode, how)
 
-	waiting, stop := contexts.Merge(caller, w.ctx)
+	waiting, stop := contexts.Merge(callCtx, w.ctx)
 	defer stop()
-	return w, w.settle(caller, waiting, ahead, err)
+	return w, w.settle(callCtx, waiting, ahead, err)
 }
 
 // enter enters the queue, and returns the entry directly ahead. It returns the waiter after an error too.
-func (l *lock) enter(ctx context.Context, mode fence.Mode, onlyIfFree bool) (w *waiter, ahead *predecessor, err error) {
+func (l *lock) enter(ctx context.Context, mode fence.Mode, how waitMode) (w *waiter, ahead *predecessor, err error) {
 	if l.mustFindAttempt() {
 		w, err = l.findAttempt(ctx, mode)
 		if err != nil {
 			return w, nil, err
 		}
 		if w.revision != 0 {
-			ahead, err = w.enter(ctx, onlyIfFree)
+			ahead, err = w.enter(ctx, how)
 			return w, ahead, err
 		}
 	}
@@ -201,7 +190,7 @@ func (l *lock) enter(ctx context.Context, mode fence.Mode, onlyIfFree bool) (w *
 			next.replace(w)
 		}
 		w = next
-		ahead, err = w.enter(ctx, onlyIfFree)
+		ahead, err = w.enter(ctx, how)
 		return err
 	})
 	return w, ahead, err
@@ -211,7 +200,7 @@ func (l *lock) enter(ctx context.Context, mode fence.Mode, onlyIfFree bool) (w *
 // the layout in which it has entered, whatever the permissions or the release are now. And it needs no write, so a
 // borrowed session, which continues an attempt with each of its owner's calls, also works in a full store.
 func (l *lock) mustFindAttempt() bool {
-	return l.attempt != "" && (l.session.kind.sharesAttempts() || strings.HasPrefix(l.path, DefaultLockPrefix+"/"))
+	return l.attempt != "" && (l.session.kind.sharesAttempts() || l.mayHaveMirror())
 }
 
 // findAttempt is findWaiter for an acquisition. If the caller gives up before the store answers, the attempt may be in
@@ -219,7 +208,7 @@ func (l *lock) mustFindAttempt() bool {
 func (l *lock) findAttempt(ctx context.Context, mode fence.Mode) (*waiter, error) {
 	w, err := l.findWaiter(ctx, mode)
 	if s := l.session; err != nil && ctx.Err() != nil && !s.kind.sharesAttempts() {
-		attempt := &Attempt{l.contended}
+		attempt := &Attempt{l.acquirable}
 		s.tasks.Go(func() { _, _ = attempt.Release(s.ctx) }) // it tries until the session ends, and its keys with it
 	}
 	return w, err
@@ -237,47 +226,28 @@ func (w *waiter) replace(earlier *waiter) {
 	earlier.cancel(ErrUnlocked)
 }
 
-// newWaiter names the keys of an attempt, and its queue.
-func (l *lock) newWaiter(mode fence.Mode) *waiter {
-	if l.inEtcdLayout() {
-		return l.newEtcdWaiter()
-	}
+// newOwnWaiter returns an attempt with its keys below the lock's path. newWaiter may add a mirror.
+func (l *lock) newOwnWaiter(mode fence.Mode, value string) *waiter {
 	dir, otherDir := keys.WritersDir, keys.ReadersDir
 	if mode == fence.Shared {
 		dir, otherDir = keys.ReadersDir, keys.WritersDir
 	}
+
 	attempt := l.newAttempt()
-	e := l.entryIn(dir, attempt, l.entryValue())
-	e.outlivesMirror = l.outlivesMirror
-	w := &waiter{entry: e, queue: prefixQueue(keys.LockQueue(l.path, dir)), puts: l.session.putDelayed(e.key, e.value)}
+	e := l.entryIn(dir, attempt, value)
+	w := &waiter{entry: e, queue: prefixQueue(keys.LockQueue(l.path, dir)), puts: l.session.putDelayed(e.key, value)}
 	if l.call != nil {
 		w.when = slices.Clip(l.call.when)
 	}
-	if l.hasReaders {
-		e.relatedKeys = []string{l.path + otherDir + attempt}
+	if !l.hasReaders {
+		return w
 	}
-	if l.hasReaders && mode == fence.Exclusive {
-		w.puts = append(w.puts, l.session.putDelayed(e.relatedKeys[0], e.value)...)
-	}
-	if l.mirrorPath != "" {
-		w.queue = etcdQueue{EtcdQueue: keys.EtcdQueue{Path: l.mirrorPath, Own: keys.LockQueue(l.path, dir), SkipsData: true}}
-		w.addMirror(keys.EtcdKey(l.mirrorPath, l.session.lease, attempt, mode), "")
-	}
-	if l.isGuess && l.session.options.Warn != nil {
-		w.otherKinds = l.otherKinds()
-	}
-	if l.isGuess && l.mirrorPath == "" {
-		w.deniedKey = keys.EtcdKey(keys.EtcdPath(l.name()), l.session.lease, attempt, mode)
+
+	// A reader gets its other key by an upgrade. A writer has it from the start, to keep its position for a downgrade.
+	otherKey := l.path + otherDir + attempt
+	e.relatedKeys = []string{otherKey}
+	if mode == fence.Exclusive {
+		w.puts = append(w.puts, l.session.putDelayed(otherKey, value)...)
 	}
 	return w
-}
-
-// keys.EntryValue returns the value for an entry that begins now.
-func (l *lock) entryValue() string {
-	value := keys.EntryValue{Holder: l.holder(), Mirrored: l.outlivesMirror, Due: l.due}
-	value.BothLayouts = l.mirrorPath != "" && !l.outlivesMirror
-	if l.call != nil {
-		value.Shards = l.call.shards
-	}
-	return keys.JSON(value)
 }

@@ -84,10 +84,7 @@ func (o *object) notifyFailure(ctx context.Context, after time.Duration, waited 
 // mayBegin returns why an acquisition cannot even send a request, and reports that.
 func (o *object) mayBegin(ctx context.Context) error {
 	ended := o.session.Valid()
-	err := errors.Join(ended, ctx.Err())
-	if !o.inEtcdLayout() {
-		err = errors.Join(o.session.epoch.denied, err)
-	}
+	err := errors.Join(o.layout().checkSession(o.session), ended, ctx.Err())
 	switch {
 	case err == nil:
 		return nil

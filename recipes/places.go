@@ -55,10 +55,10 @@ func (l *lock) Places(ctx context.Context) (found []Place, err error) {
 }
 
 // Places returns the holders and waiters, or the leader and the candidates, in the order of their turns, at one revision.
-func (p contended) Places(ctx context.Context) ([]Place, error) { return p.readPlaces(ctx, "") }
+func (p acquirable) Places(ctx context.Context) ([]Place, error) { return p.readPlaces(ctx, "") }
 
 // readPlaces reads the holders and waiters. Unless mirrorPath is "", it also reads those in that queue of etcd's locks.
-func (p contended) readPlaces(ctx context.Context, mirrorPath string) ([]Place, error) {
+func (p acquirable) readPlaces(ctx context.Context, mirrorPath string) ([]Place, error) {
 	if p.err != nil {
 		return nil, p.err
 	}

@@ -66,7 +66,7 @@ func (o *QueueOptions) Validate() error {
 // consumer gives the item back, it goes to the end of the queue. So each item is processed at least once, and its token
 // exposes a consumer that was superseded. A Queue holds no state and is safe for concurrent use.
 type Queue struct {
-	contended
+	acquirable
 	retryDelay time.Duration
 	maxClaims  int64
 	failedTo   *Queue // nil without maxClaims
@@ -76,7 +76,7 @@ type Queue struct {
 func NewQueue(s *Session, name string, o *QueueOptions) *Queue {
 	options := withDefaults(o)
 	named := newObject(s, queueKind, options.Prefix, name, options.Reason, options.Validate())
-	q := &Queue{contended: contended{object: named}, retryDelay: options.RetryDelay, maxClaims: options.MaxClaims}
+	q := &Queue{acquirable: acquirable{object: named}, retryDelay: options.RetryDelay, maxClaims: options.MaxClaims}
 	if q.maxClaims > 0 {
 		q.failedTo = NewQueue(s, options.FailedTo, &QueueOptions{Prefix: options.Prefix})
 		q.err = errors.Join(q.err, q.failedTo.err)
@@ -107,16 +107,16 @@ func (q *Queue) Len(ctx context.Context) (items int64, err error) {
 // claim counts as interrupted. Then Unlock and Session.Close give the item back without delay, and the claim does not
 // count for QueueOptions.MaxClaims. A context with a deadline only limits the wait, so its own cancellation does not
 // interrupt the claim.
-func (q *Queue) Claim(ctx context.Context) (*Delivery, error) { return q.next(ctx, false) }
+func (q *Queue) Claim(ctx context.Context) (*Delivery, error) { return q.next(ctx, mayWait) }
 
 // TryClaim claims the oldest unclaimed item. It returns ErrLocked if there is none or another consumer waits.
-func (q *Queue) TryClaim(ctx context.Context) (*Delivery, error) { return q.next(ctx, true) }
+func (q *Queue) TryClaim(ctx context.Context) (*Delivery, error) { return q.next(ctx, tryOnly) }
 
 // next claims items until it gets one with at most maxClaims claims. It gives the others back, which moves them to
 // FailedTo.
-func (q *Queue) next(ctx context.Context, onlyIfThere bool) (*Delivery, error) {
+func (q *Queue) next(ctx context.Context, how waitMode) (*Delivery, error) {
 	for {
-		d, err := q.claim(ctx, onlyIfThere)
+		d, err := q.claim(ctx, how)
 		if err != nil || q.maxClaims == 0 || d.Claims <= q.maxClaims {
 			return d, err
 		}
@@ -126,11 +126,11 @@ func (q *Queue) next(ctx context.Context, onlyIfThere bool) (*Delivery, error) {
 	}
 }
 
-func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) {
+func (q *Queue) claim(ctx context.Context, how waitMode) (*Delivery, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	p, claims, err := q.acquireItem(ctx, onlyIfThere)
+	p, claims, err := q.acquireItem(ctx, how)
 	if coordv1.LacksSpace(err) {
 		return nil, fmt.Errorf("%w; a claim needs space too: compact the history; after NOSPACE, also defragment and disarm it", err)
 	}
@@ -152,12 +152,12 @@ func (q *Queue) claim(ctx context.Context, onlyIfThere bool) (*Delivery, error) 
 
 // acquireItem gets the grant of an item. Only consumers can empty a full queue, so they use the reserve. But counting a claim
 // writes the item again, which would soon use that up. So in a full store a claim counts only if MaxClaims depends on it.
-func (q *Queue) acquireItem(ctx context.Context, onlyIfThere bool) (*grantRequest, *itemGranter, error) {
+func (q *Queue) acquireItem(ctx context.Context, how waitMode) (*grantRequest, *itemGranter, error) {
 	acquire := func(ctx context.Context, uncounted bool) (*grantRequest, *itemGranter, error) {
 		who := q.holder()
 		claims := &itemGranter{Queue: q, who: who, claim: keys.NewAttempt(), limit: firstItems, uncounted: uncounted}
-		p := &grantRequest{contended: &q.contended, granter: claims, value: who.String()}
-		return p, claims, p.acquire(ctx, onlyIfThere)
+		p := &grantRequest{acquirable: &q.acquirable, granter: claims, value: who.String()}
+		return p, claims, p.acquire(ctx, how)
 	}
 	if q.maxClaims > 0 {
 		return acquire(coordv1.WithConsumerReserve(ctx), false)

@@ -59,27 +59,27 @@ func (o *SemaphoreOptions) Validate() error {
 //
 // The limit is a number of slots. A holder of weight w has w slots, the lowest that were free. Holders of different
 // slots are all legitimate, so resources compare tokens by slot: each slot has at most one valid holder.
-type Semaphore struct{ contended }
+type Semaphore struct{ acquirable }
 
 // NewSemaphore returns the semaphore with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewSemaphore(s *Session, name string, o *SemaphoreOptions) *Semaphore {
 	options := withDefaults(o)
 	named := newObject(s, semaphoreKind, options.Prefix, name, options.Reason, options.Validate())
 	named.limit = options.Limit
-	return &Semaphore{contended{named, options.Attempt}}
+	return &Semaphore{acquirable{named, options.Attempt}}
 }
 
 // Acquire waits for weight, 1 to the limit, until ctx ends. It takes one commit when nobody waits and enough is free,
 // and two otherwise. The error is ErrWeightExceedsLimit if weight is above EffectiveLimit, even if the limit is
 // lowered while the caller is first in the queue. Other errors and interruptions are as for Mutex.Lock.
 func (s *Semaphore) Acquire(ctx context.Context, weight int64) (*Hold, error) {
-	return s.acquire(ctx, weight, false)
+	return s.acquire(ctx, weight, mayWait)
 }
 
 // TryAcquire takes weight if the limit has room for the holders, all waiters and weight together, so it takes nothing
 // that a waiter needs. Otherwise it returns ErrLocked and writes nothing. It also refuses if more than 500 wait.
 func (s *Semaphore) TryAcquire(ctx context.Context, weight int64) (*Hold, error) {
-	return s.acquire(ctx, weight, true)
+	return s.acquire(ctx, weight, tryOnly)
 }
 
 // Do runs f while it holds weight, as Mutex.Do does.
@@ -92,7 +92,7 @@ func (s *Semaphore) WithHold(ctx context.Context, weight int64, f func(context.C
 	return do(ctx, func(ctx context.Context) (*Hold, error) { return s.Acquire(ctx, weight) }, carryToken(f))
 }
 
-func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) (*Hold, error) {
+func (s *Semaphore) acquire(ctx context.Context, weight int64, how waitMode) (*Hold, error) {
 	if s.err != nil {
 		return nil, s.err
 	}
@@ -105,16 +105,16 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, onlyIfFree bool) 
 	}
 	who := s.holder()
 	who.Weight = weight
-	granter := &slotGranter{Semaphore: s, who: who, try: onlyIfFree}
+	granter := &slotGranter{Semaphore: s, who: who, try: how == tryOnly}
 	for _, hold := range nested {
 		granter.nested += hold.slots.Count()
 	}
 	request := slotRequest{Holder: who, Admit: s.session.delayLease == clientv3.NoLease}
-	p := &grantRequest{contended: &s.contended, granter: granter, value: keys.JSON(request), besideWaiters: onlyIfFree}
+	p := &grantRequest{acquirable: &s.acquirable, granter: granter, value: keys.JSON(request), besideWaiters: how == tryOnly}
 	if s.limit > 0 {
 		p.limited = &limitedRequest{semaphore: s, request: request}
 	}
-	if err := p.acquire(ctx, onlyIfFree); err != nil {
+	if err := p.acquire(ctx, how); err != nil {
 		return nil, err
 	}
 	hold, err := newSlotHold(p.holding, granter.differs)

@@ -4,7 +4,7 @@ package recipes
 //
 // Shard 7 of the name "mail" is the ordinary lock "mail/7". A worker registers by holding the lock "mail/workers" as a
 // reader. It has one session for its registration and all its shards. Each worker follows the keys of these locks, and
-// computes from them the same plan, which names an owner for each shard: see shareplan.go. It waits for the locks that the
+// computes from them the same plan, which names an owner for each shard: see package shardplan. It waits for the locks that the
 // plan gives to it. It gives up any other shard once the planned owner waits for that lock, by ending the function's
 // context, waiting for the function, and then unlocking. So a function that does not return has a waiter, and shows as a
 // stuck lock.

@@ -48,9 +48,9 @@ func (n neighbors) place(places func(context.Context) ([]Place, error), i int) P
 	return all[i]
 }
 
-func (n neighbors) claim(h *Hold) *Claim {
+func (n neighbors) claim(h *Hold) *RemoteHold {
 	n.Helper()
-	c, err := NewClaim(n.shop.client, h.Token(), "")
+	c, err := NewRemoteHold(n.shop.client, h.Token(), "")
 	testenv.Must(n, err)
 	return c
 }

@@ -152,7 +152,7 @@ func (wk *worker) askStanding(h *hold) {
 	if !strings.HasPrefix(h.Key(), "/") || strings.HasPrefix(h.Key(), recipes.DefaultQueuePrefix) {
 		return
 	}
-	claim, err := recipes.NewClaim(wk.client, h.Token(), "")
+	claim, err := recipes.NewRemoteHold(wk.client, h.Token(), "")
 	if err != nil {
 		wk.fail("no claim for %s: %v", h, err)
 		return

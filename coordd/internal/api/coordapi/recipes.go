@@ -87,13 +87,13 @@ func (s *electionsServer) Campaign(r *coordv1.CampaignRequest, stream grpc.Serve
 func (s *service) leavesOutEtcdKey(asked bool) bool { return asked || !s.AllKnowMirroredElections() }
 
 func (s *electionsServer) Proclaim(ctx context.Context, r *coordv1.ProclaimRequest) (*coordv1.ProclaimResponse, error) {
-	return &coordv1.ProclaimResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
+	return &coordv1.ProclaimResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.RemoteHold) error {
 		return c.Proclaim(ctx, r.GetValue())
 	})
 }
 
 func (s *electionsServer) Transfer(ctx context.Context, r *coordv1.TransferRequest) (*coordv1.TransferResponse, error) {
-	return &coordv1.TransferResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
+	return &coordv1.TransferResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.RemoteHold) error {
 		return c.Transfer(ctx, r.GetCandidate())
 	})
 }
@@ -181,7 +181,7 @@ func (s *barriersServer) barrier(ctx context.Context, name string, o *recipes.Ba
 
 func (s *server) Release(ctx context.Context, r *coordv1.ReleaseRequest) (*coordv1.ReleaseResponse, error) {
 	response := &coordv1.ReleaseResponse{}
-	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) (err error) {
+	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.RemoteHold) (err error) {
 		response.Released, err = c.Release(ctx)
 		return err
 	})
@@ -196,7 +196,7 @@ var standings = map[recipes.Standing]coordv1.Standing{
 
 func (s *server) Verify(ctx context.Context, r *coordv1.VerifyRequest) (*coordv1.VerifyResponse, error) {
 	response := &coordv1.VerifyResponse{}
-	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
+	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.RemoteHold) error {
 		standing, _, err := c.Standing(ctx)
 		response.Standing = standings[standing]
 		return err
@@ -208,7 +208,7 @@ func (s *server) AskToRelease(ctx context.Context, r *coordv1.AskToReleaseReques
 	if err != nil {
 		return nil, err
 	}
-	return &coordv1.AskToReleaseResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
+	return &coordv1.AskToReleaseResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.RemoteHold) error {
 		return c.AskToRelease(ctx, by)
 	})
 }
@@ -230,14 +230,14 @@ func (s *service) asker(ctx context.Context, identity, reason string) (recipes.H
 }
 
 // claim calls f with the claim that a token's text describes, on behalf of the caller.
-func (s *service) claim(ctx context.Context, text, name string, f func(*recipes.Claim) error) error {
+func (s *service) claim(ctx context.Context, text, name string, f func(*recipes.RemoteHold) error) error {
 	token, err := fence.Parse(text)
 	if err != nil {
 		return err
 	}
 	client, _ := s.etcd.ClientFor(ctx)
 	defer client.Close()
-	c, err := recipes.NewClaim(client, token, name)
+	c, err := recipes.NewRemoteHold(client, token, name)
 	if err != nil {
 		return err
 	}

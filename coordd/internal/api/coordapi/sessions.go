@@ -120,7 +120,7 @@ const mirrorsTimeout = 250 * time.Millisecond
 func (s *sessionsServer) removeMirrors(ctx context.Context, id sessionID, holds []*coordv1.HeldToken, lost []string) {
 	ctx, cancel := context.WithTimeout(ctx, mirrorsTimeout)
 	defer cancel()
-	remove := func(c *recipes.Claim) error { return c.RemoveMirror(ctx, id.lease) }
+	remove := func(c *recipes.RemoteHold) error { return c.RemoveMirror(ctx, id.lease) }
 	for _, held := range holds {
 		if slices.Contains(lost, held.GetToken()) {
 			_ = s.claim(ctx, held.GetToken(), held.GetName(), remove)
@@ -130,7 +130,7 @@ func (s *sessionsServer) removeMirrors(ctx context.Context, id sessionID, holds 
 
 // reportHold adds a hold to the response if it is lost, or if somebody asks for it.
 func (s *sessionsServer) reportHold(ctx context.Context, id sessionID, held *coordv1.HeldToken, to *coordv1.RenewSessionResponse) error {
-	return s.claim(ctx, held.GetToken(), held.GetName(), func(c *recipes.Claim) error {
+	return s.claim(ctx, held.GetToken(), held.GetName(), func(c *recipes.RemoteHold) error {
 		standing, lease, err := c.Standing(ctx)
 		if err != nil {
 			return err
@@ -166,7 +166,7 @@ func (s *sessionsServer) BeginRun(ctx context.Context, r *coordv1.RunRequest) (*
 		return nil, err
 	}
 	response := &coordv1.BeginRunResponse{}
-	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) (err error) {
+	return response, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.RemoteHold) (err error) {
 		response.Due, err = c.BeginRun(ctx, scheduled)
 		return err
 	})
@@ -183,7 +183,7 @@ func (s *sessionsServer) FinishRun(ctx context.Context, r *coordv1.RunRequest) (
 	} else if r.Succeeded != nil {
 		result = recipes.RunFailed
 	}
-	return &coordv1.FinishRunResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.Claim) error {
+	return &coordv1.FinishRunResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.RemoteHold) error {
 		return c.FinishRunAs(ctx, scheduled, result)
 	})
 }

@@ -28,17 +28,14 @@ func (e *entry) watchOwn(known int64, delay time.Duration) {
 		return
 	}
 	e.watch = time.AfterFunc(delay, func() {
-		e.watchKey(e.key, known)
-		if e.needsMirror() {
-			e.watchKey(e.mirror, known)
+		for _, key := range e.vitalKeys() {
+			e.watchKey(key, known)
 		}
-		if e.outlivesMirror {
-			context.AfterFunc(e.ctx, e.removeMirrorIfBroken)
-		}
+		e.removeMirrorAfterBreak()
 	})
 }
 
-// ownWatch is the watch of one of an entry's keys, and of the keys below it in recipes' own layout.
+// ownWatch is the watch of one of an entry's keys, and of the keys below it in our own layout.
 type ownWatch struct {
 	entry   *entry
 	key, to string
@@ -53,7 +50,7 @@ func (e *entry) watchKey(key string, known int64) {
 	}
 
 	s, w := e.session, &ownWatch{entry: e, key: key, known: known}
-	if key == e.nativeKey() {
+	if key == e.ownKey() {
 		w.to = clientv3.GetPrefixRangeEnd(key)
 	}
 	isRecent := known != 0 && e.lastHeader.Load().GetRevision()-known <= maxReplayRevisions
@@ -61,7 +58,8 @@ func (e *entry) watchKey(key string, known int64) {
 		w.from = known + 1
 	}
 
-	if s.store.isDirect() && !e.dependsOnEtcdKey() {
+	hasOnlyOwnKey := e.key == e.ownKey() && len(e.vitalKeys()) == 1
+	if hasOnlyOwnKey && s.store.isDirect() {
 		s.watches.Share(&watch.Key{Context: e.ctx, From: w.key, To: w.to, Revision: w.from, Handle: w.handle, Broke: w.broke})
 		return
 	}
@@ -101,11 +99,12 @@ func (w *ownWatch) handle(resp clientv3.WatchResponse) (next func()) {
 			e.ask(event.Kv)
 		}
 	}
+
 	missed := resp.Created && w.from == 0 && resp.Header.GetRevision() != w.known
 	switch {
 	case !deleted && !missed, e.ctx.Err() != nil: // an entry that has ended may still see its own removal
 		return nil
-	case e.mirror != "" && w.key != e.nativeKey():
+	case e.hasSecondKey() && w.key != e.ownKey():
 		return func() { w.checkEtcdKey(deleted) }
 	case deleted:
 		return func() { e.cancel(e.lost()) }
@@ -117,34 +116,31 @@ func (w *ownWatch) handle(resp clientv3.WatchResponse) (next func()) {
 // of the other one ends it, after it has seen who asked for the release.
 func (w *ownWatch) checkEtcdKey(seenDeleted bool) {
 	e := w.entry
-	resp, err := e.session.store.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.nativeKey(), clientv3.WithKeysOnly()))
-	if err != nil && seenDeleted || err == nil && txn.Key(resp, 0).GetCreateRevision() != e.revision && txn.Key(resp, 1) != nil {
+	resp, err := e.session.store.read(e.ctx, clientv3.OpGet(w.key, clientv3.WithKeysOnly()), clientv3.OpGet(e.ownKey(), clientv3.WithKeysOnly()))
+
+	isOnlyLoss := seenDeleted // without an answer, the event must do
+	if err == nil {
+		isOnlyLoss = txn.Key(resp, 0).GetCreateRevision() != e.revision && txn.Key(resp, 1) != nil
+	}
+	if isOnlyLoss {
 		e.cancel(e.lost())
 	}
 }
 
-// nativeKey returns the entry's key in recipes' own layout, below which others ask for its release, or "" without one.
-func (e *entry) nativeKey() string {
-	if e.inEtcdLayout() {
-		return e.mirror
-	}
-	return e.key
-}
-
 // recheck ends e.ctx if e is gone, and reads whether somebody has asked to release it.
 func (e *entry) recheck() {
-	if e.nativeKey() == "" {
+	if e.ownKey() == "" {
 		_, _ = e.read(e.ctx) // a loss ends e.ctx
 		return
 	}
-	if resp, err := e.read(e.ctx, places.ReadAsks(e.nativeKey())...); err == nil {
+	if resp, err := e.read(e.ctx, places.ReadAsks(e.ownKey())...); err == nil {
 		e.ask(places.LastAsk(resp, e.revision))
 	}
 }
 
 // readTombstone returns the read of the tombstone that Break leaves, if anybody can ask e for its release.
 func (e *entry) readTombstone() []clientv3.Op {
-	path, _, attempt, ok := keys.Split(e.nativeKey())
+	path, _, attempt, ok := keys.Split(e.ownKey())
 	if !ok || e.session.kind.servesOneCall() {
 		return nil
 	}
@@ -159,7 +155,7 @@ func (e *entry) findBreaker(ctx context.Context, tombstone *mvccpb.KeyValue) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	resp, err := txn.NewReads(e.session.client).Read(ctx, places.ReadAsks(e.nativeKey(), clientv3.WithRev(tombstone.ModRevision-1))...)
+	resp, err := txn.NewReads(e.session.client).Read(ctx, places.ReadAsks(e.ownKey(), clientv3.WithRev(tombstone.ModRevision-1))...)
 	if err == nil {
 		e.ask(places.LastAsk(resp, e.revision))
 	}

@@ -74,7 +74,7 @@ func (l *Leadership) proclaim(ctx context.Context, value string) error {
 	defer l.proclaiming.Unlock()
 	e := l.entry
 	keep := clientv3.WithLease(e.session.lease)
-	if e.session.lease == clientv3.NoLease || !e.inEtcdLayout() { // the user of a Claim may lack the rights to the lease
+	if e.session.lease == clientv3.NoLease || !e.inEtcdLayout() { // the user of a RemoteHold may lack the rights to the lease
 		keep = clientv3.WithIgnoreLease()
 	}
 	err := e.session.store.repeat(ctx, func(ctx context.Context) error {

@@ -2,12 +2,10 @@ package recipes
 
 import (
 	"context"
-	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/txn"
@@ -17,40 +15,20 @@ import (
 // MutexOptions.BothLayouts has an entry in that queue and one in the queue of recipes. One transaction puts both keys, so
 // they have the same create revision. Both queues therefore have the same order, and no two entries can wait for each other.
 
-func (o *object) inEtcdLayout() bool { return strings.HasSuffix(o.path, "/") }
-
-// waiterInEtcdLayout returns an attempt that waits for all older keys below the path, and the attempt's name. An
-// attached session uses etcd's exact key in place of the given name, for the clients that it acts for.
-func (o *object) waiterInEtcdLayout(attempt, value string) (*waiter, string) {
-	s := o.session
-	if s.kind.servesOneCall() {
-		attempt = keys.LeaseAttempt(s.lease)
-	}
-	e := o.newEntry(keys.EtcdKey(o.path, s.lease, attempt, fence.Exclusive), value)
-	return &waiter{entry: e, queue: prefixQueue(o.path), puts: []clientv3.Op{s.put(e.key, value)}}, attempt
-}
-
-func (l *lock) newEtcdWaiter() *waiter {
-	if l.mirrorPath == "" {
-		w, _ := l.waiterInEtcdLayout(keys.NewAttempt(), l.reason)
-		w.queue = etcdQueue{EtcdQueue: keys.EtcdQueue{Path: l.path}}
-		return w
-	}
-	w, attempt := l.waiterInEtcdLayout(keys.NewAttempt(), "")
-	w.queue = etcdQueue{EtcdQueue: keys.EtcdQueue{Path: l.path, Own: keys.LockQueue(l.mirrorPath, keys.WritersDir), SkipsData: true}}
-	w.addMirror(l.mirrorPath+keys.WritersDir+attempt, l.entryValue())
-	return w
-}
-
-// addMirror gives w a key in the other layout.
-func (w *waiter) addMirror(key, value string) {
-	w.mirror, w.relatedKeys, w.puts = key, append(w.relatedKeys, key), append(w.puts, w.session.put(key, value))
-}
-
 // etcdQueue is what a lock waits for in etcd's queue and, for an entry with a mirror, in our own queue too.
 type etcdQueue struct {
 	keys.EtcdQueue
 	skipsLocks bool // it does not wait for the mirrors of our locks
+}
+
+func (l etcdQueue) isPlain() bool { return false }
+
+// length counts only our own queue, and only for an entry that needs no watch of its mirror.
+func (l etcdQueue) length(e *entry, resp *clientv3.TxnResponse) int64 {
+	if !e.outlivesMirror {
+		return 0
+	}
+	return resp.Responses[1].GetResponseRange().GetCount()
 }
 
 func (l etcdQueue) ownPrefix() string { return string(l.Own) }
@@ -109,29 +87,29 @@ func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnRespon
 
 // newestInPage returns the newest key that e waits for in a page of etcd's queue, or nil.
 func (l etcdQueue) newestInPage(ctx context.Context, read txn.Reader, e *entry, resp *clientv3.TxnResponse) (*mvccpb.KeyValue, error) {
-	var keys []*mvccpb.KeyValue
+	var older []*mvccpb.KeyValue
 	for _, kv := range resp.Responses[0].GetResponseRange().GetKvs() {
 		if l.Covers(string(kv.Key)) && !e.isOwn(kv) {
-			keys = append(keys, kv)
+			older = append(older, kv)
 		}
 	}
-	if len(keys) == 0 {
+	if len(older) == 0 {
 		return nil, nil
 	}
-	isMirror := e.mirror != "" && keys[0].CreateRevision == txn.Key(resp, 1).GetCreateRevision()
+	isMirror := e.mirror != "" && older[0].CreateRevision == txn.Key(resp, 1).GetCreateRevision()
 	if !l.SkipsData || isMirror {
-		return keys[0], nil
+		return older[0], nil
 	}
-	contenders, err := places.ReadContenders(ctx, read, l.Path, keys, 0)
+	contenders, err := places.ReadContenders(ctx, read, l.Path, older, 0)
 	if err != nil {
 		return nil, err
 	}
-	contenders, err = sweepMirrors(ctx, e.session, contenders, l.skipsLocks)
+	contenders, err = l.sweepMirrors(ctx, e.session, contenders)
 	if err != nil {
 		return nil, err
 	}
 	for _, kv := range contenders {
-		if kv.CreateRevision <= keys[0].CreateRevision { // not one that has left and queued again since the page
+		if kv.CreateRevision <= older[0].CreateRevision { // not one that has left and queued again since the page
 			return kv, nil
 		}
 	}

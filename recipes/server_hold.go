@@ -32,9 +32,9 @@ const (
 // the given name.
 var ErrWrongToken = errors.New("recipes: no token of that")
 
-// Claim is an acquisition that is known only by its token. It is for a resource that receives the token, and for a
+// RemoteHold is an acquisition that is known only by its token. It is for a resource that receives the token, and for a
 // program that acts for the holder. It is safe for concurrent use.
-type Claim struct {
+type RemoteHold struct {
 	client *clientv3.Client
 	token  fence.Fields
 	path   string
@@ -42,21 +42,21 @@ type Claim struct {
 	queue  string // prefix of the keys whose oldest decides who owns a lock; "" where the key is the grant
 }
 
-// NewClaim accepts a token of a lock, a semaphore or an election below a default prefix. The name is needed only if the
+// NewRemoteHold accepts a token of a lock, a semaphore or an election below a default prefix. The name is needed only if the
 // token contains its digest, as for long names, and may be "" otherwise. The error is ErrWrongToken.
-func NewClaim(client *clientv3.Client, token fence.Token, name string) (*Claim, error) {
-	c := &Claim{client: client, token: token.Fields()}
+func NewRemoteHold(client *clientv3.Client, token fence.Token, name string) (*RemoteHold, error) {
+	r := &RemoteHold{client: client, token: token.Fields()}
 	var ok bool
-	if c.path, ok = pathOfToken(c.token, name); !ok {
-		return nil, fmt.Errorf("%w: resource %s, name %q", ErrWrongToken, c.token.Resource, name)
+	if r.path, ok = pathOfToken(r.token, name); !ok {
+		return nil, fmt.Errorf("%w: resource %s, name %q", ErrWrongToken, r.token.Resource, name)
 	}
-	c.key = c.path + "/" + c.token.Key
-	path, dir, _, ok := keys.Split(c.key)
-	if !ok || path != c.path || dir == keys.QueueDir {
-		return nil, fmt.Errorf("%w: key %s", ErrWrongToken, c.token.Key)
+	r.key = r.path + "/" + r.token.Key
+	path, dir, _, ok := keys.Split(r.key)
+	if !ok || path != r.path || dir == keys.QueueDir {
+		return nil, fmt.Errorf("%w: key %s", ErrWrongToken, r.token.Key)
 	}
-	c.queue = string(keys.LockQueueOf(c.key))
-	return c, nil
+	r.queue = string(keys.LockQueueOf(r.key))
+	return r, nil
 }
 
 // pathOfToken finds the path whose canonical form the token contains.
@@ -74,8 +74,8 @@ func pathOfToken(t fence.Fields, name string) (path string, ok bool) {
 
 // Standing asks the store, linearizably, for the token's standing. If that is Current, lease is the holder's. A user who
 // may not read the keys in etcd's layout cannot tell a lock's holder from the first waiter behind such a key.
-func (c *Claim) Standing(ctx context.Context) (s Standing, lease clientv3.LeaseID, err error) {
-	s, held, err := c.check(ctx)
+func (r *RemoteHold) Standing(ctx context.Context) (s Standing, lease clientv3.LeaseID, err error) {
+	s, held, err := r.check(ctx)
 	if s != Current {
 		return s, 0, err
 	}
@@ -84,31 +84,31 @@ func (c *Claim) Standing(ctx context.Context) (s Standing, lease clientv3.LeaseI
 
 // check returns the token's standing and, if that is Current, the holder's place. Its key may be older than the token:
 // after an upgrade and a downgrade, the holder has the key with which it first acquired the lock for reading.
-func (c *Claim) check(ctx context.Context) (s Standing, held places.Place, err error) {
-	ops := []clientv3.Op{clientv3.OpGet(c.key), clientv3.OpGet(EpochKey)}
-	if c.queue != "" {
-		ops = append(ops, clientv3.OpGet(c.queue, append(clientv3.WithFirstCreate(), clientv3.WithKeysOnly())...))
-	} else if c.isElection() {
-		ops = append(ops, clientv3.OpGet(c.key+keys.AboutSuffix))
+func (r *RemoteHold) check(ctx context.Context) (s Standing, held places.Place, err error) {
+	ops := []clientv3.Op{clientv3.OpGet(r.key), clientv3.OpGet(EpochKey)}
+	if r.queue != "" {
+		ops = append(ops, clientv3.OpGet(r.queue, append(clientv3.WithFirstCreate(), clientv3.WithKeysOnly())...))
+	} else if r.isElection() {
+		ops = append(ops, clientv3.OpGet(r.key+keys.AboutSuffix))
 	}
-	read := txn.NewReads(c.client).Read
+	read := txn.NewReads(r.client).Read
 	resp, err := read(ctx, ops...)
 	if err != nil {
-		return Stale, held, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
+		return Stale, held, fmt.Errorf("recipes: standing of a token of %s: %w", r.path, err)
 	}
 	key := txn.Key(resp, 0)
 	switch {
-	case resp.Header.ClusterId != c.token.Cluster:
+	case resp.Header.ClusterId != r.token.Cluster:
 		return OtherCluster, held, nil
-	case !c.isEpoch(txn.Key(resp, 1)):
+	case !r.isEpoch(txn.Key(resp, 1)):
 		return OtherEpoch, held, nil
-	case key == nil || !c.hasMode() || !c.hasRevision(key) || !c.hasSlot(key), c.queue != "" && !c.isTurn(txn.Key(resp, 2)):
+	case key == nil || !r.hasMode() || !r.hasRevision(key) || !r.hasSlot(key), r.queue != "" && !r.isTurn(txn.Key(resp, 2)):
 		return Stale, held, nil
 	case key.CreateRevision < txn.Key(resp, 1).GetModRevision(): // keys survive a restore, but were granted in the epoch before it
 		return Stale, held, nil
 	}
-	held = places.Place{Key: c.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
-	if c.isElection() {
+	held = places.Place{Key: r.key, Revision: key.CreateRevision, Lease: clientv3.LeaseID(key.Lease)}
+	if r.isElection() {
 		about := txn.Key(resp, 2)
 		if keys.IsPending(about) {
 			return Stale, places.Place{}, nil
@@ -120,7 +120,7 @@ func (c *Claim) check(ctx context.Context) (s Standing, held places.Place, err e
 	held.ReadHolder(key.Value)
 	switch held.State, err = places.StateInEtcdQueue(ctx, read, held, resp.Header.Revision); {
 	case err != nil:
-		return Stale, places.Place{}, fmt.Errorf("recipes: standing of a token of %s: %w", c.path, err)
+		return Stale, places.Place{}, fmt.Errorf("recipes: standing of a token of %s: %w", r.path, err)
 	case held.State == places.Waiting:
 		return Stale, places.Place{}, nil
 	case held.State == places.Delayed: // its key in etcd's layout is gone
@@ -129,41 +129,41 @@ func (c *Claim) check(ctx context.Context) (s Standing, held places.Place, err e
 	return Current, held, nil
 }
 
-func (c *Claim) isEpoch(kv *mvccpb.KeyValue) bool {
+func (r *RemoteHold) isEpoch(kv *mvccpb.KeyValue) bool {
 	if kv == nil {
-		return c.token.Epoch == 0
+		return r.token.Epoch == 0
 	}
-	return strconv.FormatUint(c.token.Epoch, 10) == string(kv.Value)
+	return strconv.FormatUint(r.token.Epoch, 10) == string(kv.Value)
 }
 
 // isTurn reports whether an attempt in a lock's queue owns the lock, given the oldest key of its queue. A writer owns
 // the lock if that key is its own. It may be the key that it had as a reader, because a reader is upgraded only when it
 // is alone. A reader owns the lock if the oldest writer came later and is not the attempt itself: after an upgrade, it
 // does not read.
-func (c *Claim) isTurn(oldest *mvccpb.KeyValue) bool {
-	own := strings.Contains(string(oldest.GetKey()), c.key[strings.LastIndexByte(c.key, '/'):])
-	if c.queue == c.path+keys.QueueDir {
+func (r *RemoteHold) isTurn(oldest *mvccpb.KeyValue) bool {
+	own := strings.Contains(string(oldest.GetKey()), r.key[strings.LastIndexByte(r.key, '/'):])
+	if r.queue == r.path+keys.QueueDir {
 		return own
 	}
-	return oldest == nil || !own && oldest.CreateRevision > c.token.Revision
+	return oldest == nil || !own && oldest.CreateRevision > r.token.Revision
 }
 
-func (c *Claim) isElection() bool { return strings.HasPrefix(c.path, DefaultElectionPrefix+"/") }
+func (r *RemoteHold) isElection() bool { return strings.HasPrefix(r.path, DefaultElectionPrefix+"/") }
 
-func (c *Claim) isReader() bool { return strings.HasPrefix(c.key, c.path+keys.ReadersDir) }
+func (r *RemoteHold) isReader() bool { return strings.HasPrefix(r.key, r.path+keys.ReadersDir) }
 
 // hasMode reports whether the token has the mode of its key.
-func (c *Claim) hasMode() bool { return c.isReader() == (c.token.Mode == fence.Shared) }
+func (r *RemoteHold) hasMode() bool { return r.isReader() == (r.token.Mode == fence.Shared) }
 
 // hasRevision reports whether the holder of a key was granted the token's revision. That is the key's create revision.
 // But an upgrade writes a reader's key again, and a downgrade keeps the upgrade's revision. Of several such writes the
 // store may have compacted all but the last, so any revision between them passes.
-func (c *Claim) hasRevision(kv *mvccpb.KeyValue) bool {
-	revision := c.token.Revision
+func (r *RemoteHold) hasRevision(kv *mvccpb.KeyValue) bool {
+	revision := r.token.Revision
 	switch {
 	case revision == kv.CreateRevision:
 		return true
-	case !c.isReader():
+	case !r.isReader():
 		return false
 	case kv.Version <= 2:
 		return revision == kv.ModRevision
@@ -172,13 +172,13 @@ func (c *Claim) hasRevision(kv *mvccpb.KeyValue) bool {
 }
 
 // hasSlot reports whether the holder has the token's slot. Only those of a semaphore have slots.
-func (c *Claim) hasSlot(kv *mvccpb.KeyValue) bool {
-	if !strings.HasPrefix(c.path, DefaultSemaphorePrefix+"/") {
-		return c.token.Slot == ""
+func (r *RemoteHold) hasSlot(kv *mvccpb.KeyValue) bool {
+	if !strings.HasPrefix(r.path, DefaultSemaphorePrefix+"/") {
+		return r.token.Slot == ""
 	}
 	held, err := slotset.OfHolder(string(kv.Value))
-	slot, numberErr := strconv.ParseInt(c.token.Slot, 10, 64)
-	if err != nil || numberErr != nil || strconv.FormatInt(slot, 10) != c.token.Slot {
+	slot, numberErr := strconv.ParseInt(r.token.Slot, 10, 64)
+	if err != nil || numberErr != nil || strconv.FormatInt(slot, 10) != r.token.Slot {
 		return false
 	}
 	return held.Contains(slot)
@@ -186,40 +186,40 @@ func (c *Claim) hasSlot(kv *mvccpb.KeyValue) bool {
 
 // Release releases the token's hold on behalf of its holder, and reports whether it lasted until now. The attempt
 // cannot be acquired again, and its holder sees by Hold.GivenUp that the hold was released.
-func (c *Claim) Release(ctx context.Context) (held bool, err error) {
-	standing, place, err := c.check(ctx)
+func (r *RemoteHold) Release(ctx context.Context) (held bool, err error) {
+	standing, place, err := r.check(ctx)
 	if err != nil || standing != Current && place.State != places.Delayed {
 		return false, err
 	}
-	held, err = places.NewEditor(c.client).Remove(ctx, place, "")
+	held, err = places.NewEditor(r.client).Remove(ctx, place, "")
 	if err != nil {
-		return false, fmt.Errorf("recipes: release by a token of %s: %w", c.path, err)
+		return false, fmt.Errorf("recipes: release by a token of %s: %w", r.path, err)
 	}
 	return held && standing == Current, nil
 }
 
 // AskToRelease asks the holder to release, as Session.AskToRelease does; by says who asks and why. The error is
 // ErrKeyDeleted if the hold has ended.
-func (c *Claim) AskToRelease(ctx context.Context, by Holder) error {
-	standing, place, err := c.check(ctx)
+func (r *RemoteHold) AskToRelease(ctx context.Context, by Holder) error {
+	standing, place, err := r.check(ctx)
 	if err != nil {
 		return err
 	}
 	err = ErrKeyDeleted
 	if standing == Current {
-		err = places.NewEditor(c.client).Ask(ctx, place, keys.Holder(by))
+		err = places.NewEditor(r.client).Ask(ctx, place, keys.Holder(by))
 	}
 	if err != nil {
-		return fmt.Errorf("recipes: ask %s to release: %w", c.key, err)
+		return fmt.Errorf("recipes: ask %s to release: %w", r.key, err)
 	}
 	return nil
 }
 
 // Asker returns who last asked the token's holder to release, and why; nil if nobody has, or the hold has ended.
-func (c *Claim) Asker(ctx context.Context) (*Holder, error) {
-	resp, err := c.client.Txn(ctx).Then(append(places.ReadAsks(c.key), clientv3.OpGet(c.key, clientv3.WithKeysOnly()))...).Commit()
+func (r *RemoteHold) Asker(ctx context.Context) (*Holder, error) {
+	resp, err := r.client.Txn(ctx).Then(append(places.ReadAsks(r.key), clientv3.OpGet(r.key, clientv3.WithKeysOnly()))...).Commit()
 	if err != nil {
-		return nil, fmt.Errorf("recipes: who asks %s to release: %w", c.key, err)
+		return nil, fmt.Errorf("recipes: who asks %s to release: %w", r.key, err)
 	}
 	holder := txn.Key(resp, 2)
 	request := places.LastAsk(resp, holder.GetCreateRevision())
@@ -230,8 +230,8 @@ func (c *Claim) Asker(ctx context.Context) (*Holder, error) {
 }
 
 // Proclaim replaces the value of the token's leader. The error is a *LostError if its leadership has ended.
-func (c *Claim) Proclaim(ctx context.Context, value string) error {
-	l, err := c.leadership(ctx)
+func (r *RemoteHold) Proclaim(ctx context.Context, value string) error {
+	l, err := r.leadership(ctx)
 	if err != nil {
 		return err
 	}
@@ -241,42 +241,42 @@ func (c *Claim) Proclaim(ctx context.Context, value string) error {
 // Transfer hands the leadership from the token's leader to the candidate with the given attempt, as Leadership.Transfer
 // does. If there is no such candidate, it returns ErrNoCandidate and changes nothing, unless the candidate leaves
 // during the call.
-func (c *Claim) Transfer(ctx context.Context, attempt string) error {
-	l, err := c.leadership(ctx)
+func (r *RemoteHold) Transfer(ctx context.Context, attempt string) error {
+	l, err := r.leadership(ctx)
 	if err != nil {
 		return err
 	}
-	candidate := c.path + keys.QueueDir + attempt
-	resp, err := c.client.Get(ctx, candidate, clientv3.WithCountOnly())
+	candidate := r.path + keys.QueueDir + attempt
+	resp, err := r.client.Get(ctx, candidate, clientv3.WithCountOnly())
 	switch {
 	case err != nil:
 		return fmt.Errorf("recipes: look for candidate %s: %w", candidate, err)
 	case resp.Count == 0:
-		return fmt.Errorf("recipes: transfer in %s to %q: %w", c.path, attempt, ErrNoCandidate)
+		return fmt.Errorf("recipes: transfer in %s to %q: %w", r.path, attempt, ErrNoCandidate)
 	}
 	return l.Transfer(ctx, candidate)
 }
 
-func (c *Claim) leadership(ctx context.Context) (*Leadership, error) {
-	if !c.isElection() {
-		return nil, fmt.Errorf("%w: %s is no election", ErrWrongToken, c.path)
+func (r *RemoteHold) leadership(ctx context.Context) (*Leadership, error) {
+	if !r.isElection() {
+		return nil, fmt.Errorf("%w: %s is no election", ErrWrongToken, r.path)
 	}
-	standing, held, err := c.check(ctx)
+	standing, held, err := r.check(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if standing != Current {
-		return nil, &LostError{What: "election " + c.path, Err: ErrKeyDeleted}
+		return nil, &LostError{What: "election " + r.path, Err: ErrKeyDeleted}
 	}
-	e := Election{contended: contended{object: object{session: AttachSession(ctx, c.client, held.Lease), what: electionKind, path: c.path}}}
-	l := e.Resume(c.key, c.token.Revision)
+	e := Election{acquirable: acquirable{object: object{session: AttachSession(ctx, r.client, held.Lease), what: electionKind, path: r.path}}}
+	l := e.Resume(r.key, r.token.Revision)
 	if held.OutlivesMirror {
 		l.entry.ownLeaderKey()
 	}
 	return l, nil
 }
 
-// GivenUp reports whether a hold that has ended was given up on the holder's behalf, by Claim.Release or a transfer.
+// GivenUp reports whether a hold that has ended was given up on the holder's behalf, by RemoteHold.Release or a transfer.
 func (h *Hold) GivenUp(ctx context.Context) (bool, error) {
 	e := h.entry
 	resp, err := e.session.client.Get(ctx, keys.Tombstone(e.path, e.attempt()))
@@ -284,4 +284,11 @@ func (h *Hold) GivenUp(ctx context.Context) (bool, error) {
 		return false, fmt.Errorf("recipes: how the hold of %s ended: %w", e.path, err)
 	}
 	return len(resp.Kvs) > 0 && string(resp.Kvs[0].Value) != keys.Evicted, nil
+}
+
+// RemoveMirror deletes what is left in etcd's layout of a hold that has ended. lease is that of the holder. It
+// changes nothing while the hold lasts, or if the user may not write those keys.
+func (r *RemoteHold) RemoveMirror(ctx context.Context, lease clientv3.LeaseID) error {
+	_, _, attempt, _ := keys.Split(r.key)
+	return removeMirror(ctx, txn.Hedged(r.client), r.path, attempt, lease)
 }

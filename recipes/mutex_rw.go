@@ -34,12 +34,12 @@ func NewRWMutex(s *Session, name string, o *MutexOptions) *RWMutex {
 // RLock acquires the lock for reading. It waits only for writers that came before. Within RDo of the same lock, such a
 // writer would wait for the caller: then the error is ErrAlreadyHeld. Pass the token to the inner function instead.
 func (m *RWMutex) RLock(ctx context.Context) (*Hold, error) {
-	return m.acquire(ctx, fence.Shared, false)
+	return m.acquire(ctx, fence.Shared, mayWait)
 }
 
 // TryRLock takes the lock for reading if no writer holds it or waits for it, and returns ErrLocked otherwise.
 func (m *RWMutex) TryRLock(ctx context.Context) (*Hold, error) {
-	return m.acquire(ctx, fence.Shared, true)
+	return m.acquire(ctx, fence.Shared, tryOnly)
 }
 
 // RDo runs f while it holds the lock for reading, as Mutex.Do does.
@@ -58,7 +58,7 @@ func (m *RWMutex) checkHold(h *Hold, mode string) error {
 	switch e := h.entry; {
 	case e.session != m.session || !strings.HasPrefix(e.key, m.path+mode) || len(e.relatedKeys) == 0:
 		return errNotOfLock
-	case e.mirror != "":
+	case e.hasSecondKey():
 		return errBothLayouts
 	}
 	return nil

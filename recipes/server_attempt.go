@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -18,40 +18,48 @@ import (
 // Attempt is an acquisition that is known only by its name, as in MutexOptions.Attempt. Other processes may continue it
 // at the same time: see BorrowSession. Once it has ended, it cannot begin again while its lease lives. It is safe for
 // concurrent use.
-type Attempt struct{ of contended }
+type Attempt struct{ of acquirable }
 
 // NewAttempt returns the attempt with this id for a lock, a semaphore or an election of Kinds. Its calls return the error
 // of an invalid argument.
 func NewAttempt(s *Session, kind Kind, name, id string) *Attempt {
 	invalid := validateOptions(kind.Prefix, "", id)
-	if id == "" || kind.Name != lockKind && kind.Name != semaphoreKind && kind.Name != electionKind {
+	if id == "" || !slices.Contains([]string{lockKind, semaphoreKind, electionKind}, kind.Name) {
 		invalid = fmt.Errorf("recipes: a %s has no attempt %q", kind.Name, id)
 	}
-	return &Attempt{contended{newObject(s, kind.Name, kind.Prefix, name, "", invalid), id}}
+	return &Attempt{acquirable{newObject(s, kind.Name, kind.Prefix, name, "", invalid), id}}
 }
 
 // Withdraw ends the attempt unless it holds. It never removes a grant, not even one that is made during the call. If
 // the store has no space to record the end, the attempt leaves the queue but can begin again, and the error says "no space".
 func (a *Attempt) Withdraw(ctx context.Context) (holds bool, err error) {
-	was, err := a.end(ctx, false)
+	was, err := a.end(ctx, unlessHeld)
 	return was == Holding, err
 }
 
 // Release ends the attempt, and reports whether it held or waited until now.
 func (a *Attempt) Release(ctx context.Context) (existed bool, err error) {
-	was, err := a.end(ctx, true)
+	was, err := a.end(ctx, evenIfHeld)
 	return was != Released && err == nil, err
 }
 
-// sighting is an attempt as a read has found it.
-type sighting struct {
+// endCondition says whether Attempt.end removes a grant.
+type endCondition int
+
+const (
+	unlessHeld endCondition = iota
+	evenIfHeld
+)
+
+// foundAttempt is an attempt as a read has found it.
+type foundAttempt struct {
 	*entry
 	state State          // Holding, Waiting, or Released if it has no place
 	still []clientv3.Cmp // true only while that is its state
 }
 
 // end removes the attempt, on the condition that its state is the one that was read. It returns that state.
-func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err error) {
+func (a *Attempt) end(ctx context.Context, when endCondition) (was State, err error) {
 	look := a.lookAtGrant
 	if a.of.what == lockKind {
 		look = a.lookAtLock
@@ -67,13 +75,13 @@ func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err erro
 			if err != nil {
 				return err
 			}
-			if was = seen.state; was == Holding && !evenIfHeld {
+			if was = seen.state; was == Holding && when == unlessHeld {
 				return nil
 			}
 			if removed, err = seen.removeIfUnchanged(ctx); err != nil {
 				return err
 			}
-			if removed && !evenIfHeld && seen.noTombstone.Load() {
+			if removed && when == unlessHeld && seen.noTombstone.Load() {
 				return rpctypes.ErrNoSpace
 			}
 		}
@@ -85,10 +93,10 @@ func (a *Attempt) end(ctx context.Context, evenIfHeld bool) (was State, err erro
 	return was, nil
 }
 
-func (s sighting) removeIfUnchanged(ctx context.Context) (removed bool, err error) {
+func (s foundAttempt) removeIfUnchanged(ctx context.Context) (removed bool, err error) {
 	err = s.session.store.repeat(ctx, func(ctx context.Context) error {
 		resp, _, err := s.commitRemoval(ctx, txn.Txn{If: s.still, Then: s.deletes()})
-		if storeerr.Is(err, rpctypes.ErrPermissionDenied) && s.state == Released && s.mirror != "" {
+		if storeerr.Is(err, rpctypes.ErrPermissionDenied) && s.state == Released && s.hasSecondKey() {
 			// A user without permissions for etcd's layout has left no key there.
 			resp, _, err = s.commitRemoval(ctx, txn.Txn{If: s.still})
 		}
@@ -99,17 +107,17 @@ func (s sighting) removeIfUnchanged(ctx context.Context) (removed bool, err erro
 }
 
 // lookAtGrant finds the attempt for a semaphore or an election. A grant writes the holder's key.
-func (a *Attempt) lookAtGrant(ctx context.Context) (sighting, error) {
-	p := &grantRequest{contended: &a.of}
+func (a *Attempt) lookAtGrant(ctx context.Context) (foundAttempt, error) {
+	p := &grantRequest{acquirable: &a.of}
 	p.begin()
 	if err := p.holding.find(ctx); err != nil {
-		return sighting{}, err
+		return foundAttempt{}, err
 	}
 	if p.granted() {
 		return lookAtHolder(ctx, p.holding)
 	}
 	err := p.waiting.find(ctx)
-	seen := sighting{p.waiting.entry, Waiting, []clientv3.Cmp{p.waiting.guard(), txn.Absent(p.holding.key)}}
+	seen := foundAttempt{p.waiting.entry, Waiting, []clientv3.Cmp{p.waiting.guard(), txn.Absent(p.holding.key)}}
 	if p.waiting.revision == 0 {
 		seen.state = Released
 	}
@@ -117,8 +125,8 @@ func (a *Attempt) lookAtGrant(ctx context.Context) (sighting, error) {
 }
 
 // lookAtHolder describes an attempt that has the holder's key. A pending candidate still waits.
-func lookAtHolder(ctx context.Context, h *entry) (sighting, error) {
-	seen := sighting{h, Holding, []clientv3.Cmp{h.guard()}}
+func lookAtHolder(ctx context.Context, h *entry) (foundAttempt, error) {
+	seen := foundAttempt{h, Holding, []clientv3.Cmp{h.guard()}}
 	if h.what != electionKind {
 		return seen, nil
 	}
@@ -132,49 +140,27 @@ func lookAtHolder(ctx context.Context, h *entry) (sighting, error) {
 
 // lookAtLock finds the attempt for a lock. Its grant writes nothing. But an older key that exists has existed ever since
 // the attempt entered the queue, so nobody can have seen the attempt as the first.
-func (a *Attempt) lookAtLock(ctx context.Context) (sighting, error) {
-	l := lock{contended: a.of, hasReaders: true}
-	if strings.HasPrefix(l.path, DefaultLockPrefix+"/") { // only those can be in both layouts
-		l.mirrorPath = keys.EtcdPath(keys.Name(l.path))
-	}
+func (a *Attempt) lookAtLock(ctx context.Context) (foundAttempt, error) {
+	l := lockOfAttempt(a.of)
 	w, err := l.findWaiter(ctx, fence.Exclusive)
 	if err != nil {
-		return sighting{}, err
+		return foundAttempt{}, err
 	}
 	// Both modes: the writer's key in etcd's layout is a prefix of the reader's.
-	nowhere := sighting{w.entry, Released, []clientv3.Cmp{txn.Absent(w.key), txn.Absent(l.path + keys.ReadersDir + l.attempt)}}
+	nowhere := foundAttempt{w.entry, Released, []clientv3.Cmp{txn.Absent(w.key), txn.Absent(l.path + keys.ReadersDir + l.attempt)}}
 	if w.revision == 0 {
 		if w, err = l.findWaiter(ctx, fence.Shared); err != nil || w.revision == 0 {
 			return nowhere, err
 		}
 	}
-	seen := sighting{w.entry, Holding, []clientv3.Cmp{w.guard()}}
+	seen := foundAttempt{w.entry, Holding, []clientv3.Cmp{w.guard()}}
 	switch ahead, err := w.ahead(ctx); {
 	case errors.Is(err, ErrKeyDeleted): // its key in the other layout may be the only one that is gone
 		seen.state = Released
 	case err != nil:
-		return sighting{}, err
+		return foundAttempt{}, err
 	case ahead != nil:
 		seen.state, seen.still = Waiting, append(seen.still, txn.CreatedAt(ahead.key, ahead.revision))
 	}
 	return seen, nil
-}
-
-// findWaiter is newWaiter for a named attempt that may be in the queue. Then the waiter has the revision and the layouts
-// with which it entered.
-func (l *lock) findWaiter(ctx context.Context, mode fence.Mode) (*waiter, error) {
-	found := l.newWaiter(mode)
-	if err := found.find(ctx); err != nil || found.revision == 0 {
-		return found, err
-	}
-	value := keys.ParseEntryValue(found.value)
-	entered := *l
-	entered.outlivesMirror = value.Mirrored
-	entered.mirrorPath = ""
-	if value.HasMirror() {
-		entered.mirrorPath = keys.EtcdPath(keys.Name(l.path))
-	}
-	w := entered.newWaiter(mode)
-	w.revision, w.value = found.revision, found.value
-	return w, nil
 }

@@ -98,7 +98,7 @@ func (w *shareWorker) register(ctx context.Context) (*Hold, error) {
 			sameCount = txn.CreatedAt(workers[0].Key, workers[0].Revision)
 		}
 
-		hold, err := w.newLock(workersLock, sameCount, func() {}).acquire(ctx, fence.Shared, false)
+		hold, err := w.newLock(workersLock, sameCount, func() {}).acquire(ctx, fence.Shared, mayWait)
 		if errors.Is(err, ErrKeyDeleted) { // the workers have changed since the read
 			continue
 		}
@@ -213,7 +213,7 @@ func (w *shareWorker) own(ctx, wanted context.Context, shard int) {
 	name := strconv.Itoa(shard)
 
 	for w.call.awaitLostWork(wanted, shard) {
-		events := &caller{Locker: w.call.Locker, target: target{lockKind, w.call.name + "/" + name}, began: time.Now()}
+		events := &lockerCall{Locker: w.call.Locker, target: target{lockKind, w.call.name + "/" + name}, began: time.Now()}
 		mutex := w.newLock(name, w.registration.Guard(), events.notifyWaiting) // rule 2 in share.go
 		hold, err := mutex.Lock(wanted)
 		if err != nil {
@@ -236,7 +236,7 @@ func (w *shareWorker) own(ctx, wanted context.Context, shard int) {
 }
 
 // work calls the function with a hold, and releases it. It ends the call of Share if the function's result counts.
-func (w *shareWorker) work(ctx, wanted context.Context, shard int, hold *Hold, events *caller) {
+func (w *shareWorker) work(ctx, wanted context.Context, shard int, hold *Hold, events *lockerCall) {
 	var result error
 	awaitLastEvent, wasStopped := func() {}, true
 	defer func() { // also if the function or Notify panics

@@ -18,7 +18,7 @@ import (
 // that has the turn also puts the items of those behind it. Otherwise they would all wait for each slow answer in a row.
 
 // producers has a producer for each client and queue with running calls of Put. It is a global for the same reason as
-// callerGroups.
+// callGroups.
 var producers refCounted[producerKey, *producer]
 
 type producerKey struct {

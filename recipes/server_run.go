@@ -12,8 +12,8 @@ import (
 
 // BeginRun is the part of Hold.RunOnce before the job, for the token's holder. It reports whether the job is due. The
 // error is a *LostError if the hold has ended.
-func (c *Claim) BeginRun(ctx context.Context, scheduled time.Time) (due bool, err error) {
-	e, holder, err := c.lockEntry(ctx)
+func (r *RemoteHold) BeginRun(ctx context.Context, scheduled time.Time) (due bool, err error) {
+	e, holder, err := r.lockEntry(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -24,11 +24,11 @@ func (c *Claim) BeginRun(ctx context.Context, scheduled time.Time) (due bool, er
 // FinishRunAs records the run that BeginRun has begun, unless this or a later one is recorded. result is for ListJobs:
 // RunSucceeded, RunFailed or RunFinished. The error is a *LostError if the hold has ended, and ErrWrongToken if no run has
 // begun for that time.
-func (c *Claim) FinishRunAs(ctx context.Context, scheduled time.Time, result RunResult) error {
+func (r *RemoteHold) FinishRunAs(ctx context.Context, scheduled time.Time, result RunResult) error {
 	if !jobrecord.Counts(string(result)) {
 		return fmt.Errorf("recipes: %.20q is not the result of a finished run", result)
 	}
-	e, _, err := c.lockEntry(ctx)
+	e, _, err := r.lockEntry(ctx)
 	if err != nil {
 		return err
 	}
@@ -49,19 +49,19 @@ func (c *Claim) FinishRunAs(ctx context.Context, scheduled time.Time, result Run
 }
 
 // lockEntry returns the entry of the exclusive lock that the token holds, and its holder.
-func (c *Claim) lockEntry(ctx context.Context) (*entry, keys.Holder, error) {
-	if c.queue == "" || c.token.Mode != fence.Exclusive {
+func (r *RemoteHold) lockEntry(ctx context.Context) (*entry, keys.Holder, error) {
+	if r.queue == "" || r.token.Mode != fence.Exclusive {
 		return nil, keys.Holder{}, fmt.Errorf("%w: a run needs an exclusive lock", ErrWrongToken)
 	}
-	standing, held, err := c.check(ctx)
+	standing, held, err := r.check(ctx)
 	if err != nil {
 		return nil, keys.Holder{}, err
 	}
-	l := &object{session: AttachSession(ctx, c.client, held.Lease), what: lockKind, path: c.path}
+	l := &object{session: AttachSession(ctx, r.client, held.Lease), what: lockKind, path: r.path}
 	if standing != Current {
 		return nil, keys.Holder{}, l.keyDeleted()
 	}
-	e := l.newEntry(c.key, "")
+	e := l.newEntry(r.key, "")
 	e.revision = held.Revision
 	return e, held.Holder, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -50,7 +51,7 @@ type queuePosition struct {
 
 // grantRequest is one caller's request for a grant.
 type grantRequest struct {
-	*contended
+	*acquirable
 	granter granter
 	value   string // of the key in the queue
 	// skipsLockDelay says that the session's lock delay does not apply to the grant.
@@ -85,17 +86,17 @@ func (p *grantRequest) holderPuts(key string) []clientv3.Op {
 }
 
 // acquire returns when the request is granted; p.holding is then the grant. After an error, p is abandoned.
-func (p *grantRequest) acquire(caller context.Context, onlyIfFree bool) error {
-	return p.acquireBy(caller, func(ctx context.Context) error { return p.obtain(ctx, onlyIfFree) })
+func (p *grantRequest) acquire(callCtx context.Context, how waitMode) error {
+	return p.acquireBy(callCtx, func(ctx context.Context) error { return p.obtain(ctx, how) })
 }
 
 // acquireBy is acquire with other steps in place of obtain.
-func (p *grantRequest) acquireBy(caller context.Context, obtain func(context.Context) error) error {
-	if err := p.mayBegin(caller); err != nil {
+func (p *grantRequest) acquireBy(callCtx context.Context, obtain func(context.Context) error) error {
+	if err := p.mayBegin(callCtx); err != nil {
 		return err
 	}
 	p.begin()
-	ctx, stop := contexts.Merge(caller, p.session.ctx)
+	ctx, stop := contexts.Merge(callCtx, p.session.ctx)
 	defer stop()
 	err := obtain(ctx)
 	if err == nil {
@@ -105,7 +106,7 @@ func (p *grantRequest) acquireBy(caller context.Context, obtain func(context.Con
 		err = errors.Join(p.session.Valid(), ctx.Err())
 	}
 	if err != nil {
-		err = p.waiting.giveUp(caller, err) // first: after this, no other client can grant the request
+		err = p.waiting.giveUp(callCtx, err) // first: after this, no other client can grant the request
 		p.holding.abandon()
 		return p.failed(err)
 	}
@@ -113,24 +114,40 @@ func (p *grantRequest) acquireBy(caller context.Context, obtain func(context.Con
 }
 
 // obtain gets the grant, at once or through the queue. After an error it can be called again.
-func (p *grantRequest) obtain(ctx context.Context, onlyIfFree bool) (err error) {
-	if p.attempt != "" { // another process may have got the grant already
-		err = p.findGrant(ctx)
-	}
-	if !p.granted() && (err == nil || errors.Is(err, ErrKeyDeleted)) {
-		err = p.grantAtOnce(ctx, onlyIfFree)
-	}
+func (p *grantRequest) obtain(ctx context.Context, how waitMode) error {
+	err := p.findOrGrantAtOnce(ctx, how)
 	if err == nil || errors.Is(err, ErrLocked) {
 		p.warn(ctx, nil)
 	}
-	if errors.Is(err, ErrLocked) && !onlyIfFree || errors.Is(err, errTurnIsNear) && p.session.kind.sharesAttempts() {
-		err = p.enqueue(ctx) // a late request of grantAtOnce fails while p is in the queue
+
+	mustWait := errors.Is(err, ErrLocked) && how == mayWait
+	continuesInQueue := errors.Is(err, errTurnIsNear) && p.session.kind.sharesAttempts()
+	if !mustWait && !continuesInQueue {
+		return err
+	}
+
+	err = p.enqueue(ctx) // a late request of grantAtOnce fails while p is in the queue
+	if errors.Is(err, ErrKeyDeleted) {
 		// The key may have left the queue by a grant: of an earlier try without a reply, or by another client.
-		if errors.Is(err, ErrKeyDeleted) {
-			err = p.findGrant(ctx)
-		}
+		return p.findGrant(ctx)
 	}
 	return err
+}
+
+// findOrGrantAtOnce is grantAtOnce, unless another process has got the grant of a named attempt already.
+func (p *grantRequest) findOrGrantAtOnce(ctx context.Context, how waitMode) error {
+	var err error
+	if p.attempt != "" {
+		err = p.findGrant(ctx)
+	}
+
+	if p.granted() {
+		return err
+	}
+	if err != nil && !errors.Is(err, ErrKeyDeleted) {
+		return err
+	}
+	return p.grantAtOnce(ctx, how)
 }
 
 // maxLosses is how many races for a grant a caller may lose before it enters the queue. Racing callers delay each
@@ -139,7 +156,7 @@ const maxLosses = 3
 
 // grantAtOnce gets the grant if no waiter stands in the way and enough is free. Otherwise it returns ErrLocked. A caller
 // that may wait also gets ErrLocked after maxLosses.
-func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
+func (p *grantRequest) grantAtOnce(ctx context.Context, how waitMode) error {
 	mayPass := txn.Absent(p.path + keys.QueueDir).WithPrefix()
 	mayRead := mayPass
 	if p.besideWaiters { // other processes may put a named attempt into the queue, or grant it
@@ -147,8 +164,9 @@ func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
 	}
 
 	var read []*pb.ResponseOp
-	for losses := 0; onlyIfFree || losses < maxLosses; {
-		if read == nil || onlyIfFree && !p.besideWaiters { // only this read tells whether others wait
+	for losses := 0; how == tryOnly || losses < maxLosses; {
+		mustSeeQueue := how == tryOnly && !p.besideWaiters // only this read tells whether others wait
+		if read == nil || mustSeeQueue {
 			resp, err := p.session.store.commit(ctx, txn.Txn{If: []clientv3.Cmp{mayRead}, Then: p.granter.reads(), Else: p.limited.reads()})
 			if err != nil {
 				return err
@@ -162,6 +180,7 @@ func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
 			}
 			read = resp.Responses
 		}
+
 		sent := time.Now()
 		g, err := p.granter.decide(read, queuePosition{})
 		if err == nil {
@@ -169,12 +188,13 @@ func (p *grantRequest) grantAtOnce(ctx context.Context, onlyIfFree bool) error {
 			read, err = p.write(ctx, g, mayPass)
 			p.limited.see(read)
 		}
+
 		switch {
 		case errors.Is(err, errReadMore):
 			read = nil
 		case err != nil || p.granted():
 			return err
-		case onlyIfFree && losses >= maxLosses:
+		case how == tryOnly && losses >= maxLosses:
 			if p.call != nil {
 				p.call.onLoss()
 			}
@@ -215,13 +235,6 @@ func (p *grantRequest) write(ctx context.Context, g *grant, when clientv3.Cmp, o
 	return last.Responses, nil
 }
 
-// alsoRemove adds a key that is removed with e. Call it only before other goroutines use e.
-func (e *entry) alsoRemove(key string) {
-	if !slices.Contains(e.relatedKeys, key) {
-		e.relatedKeys = append(e.relatedKeys, key)
-	}
-}
-
 // writeAsWaiter writes the grant of a request that is in the queue, and deletes its key there.
 func (p *grantRequest) writeAsWaiter(ctx context.Context, g *grant) error {
 	_, err := p.write(ctx, g, p.waiting.guard(), clientv3.OpDelete(p.waiting.key, clientv3.WithPrefix()))
@@ -239,7 +252,7 @@ func (p *grantRequest) enqueue(ctx context.Context) error {
 			return err
 		}
 	}
-	ahead, err := p.waiting.enqueue(ctx, false, p.waiting.commit)
+	ahead, err := p.waiting.enqueue(ctx, mayWait, p.waiting.commit)
 	if err != nil {
 		return err
 	}
@@ -326,3 +339,10 @@ func (p *grantRequest) findGrant(ctx context.Context) error {
 	}
 	return err
 }
+
+// errReadMore is the error of a granter that must read more before it can decide.
+var errReadMore = errors.New("recipes: read more")
+
+// errTurnIsNear is the refusal of a try whose named attempt waits already, although there is enough for it and for all
+// ahead of it. A borrowed session then awaits the grant, which takes no release.
+var errTurnIsNear = fmt.Errorf("%w: the attempt is in the queue", ErrLocked)

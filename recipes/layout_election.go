@@ -5,6 +5,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
@@ -16,7 +17,7 @@ func (e *Election) campaignInBothLayouts(ctx context.Context, value string) (*Le
 	if err := e.mirror.checkPermission(ctx); err != nil { // now, and not after a long wait
 		return nil, err
 	}
-	own, err := e.campaignInOwnLayout(ctx, value, false)
+	own, err := e.campaignInOwnLayout(ctx, value, mayWait)
 	if err != nil {
 		return nil, err
 	}
@@ -57,4 +58,29 @@ func (l *Leadership) EtcdKey() string {
 		return l.Key()
 	}
 	return l.entry.mirror
+}
+
+func (e *Election) campaignInEtcdLayout(callCtx context.Context, attempt, value string, queue waitQueue) (*Leadership, error) {
+	if err := e.mayBegin(callCtx); err != nil {
+		return nil, err
+	}
+	w, _ := e.waiterInEtcdLayout(attempt, value)
+	w.queue = queue
+	ctx, stop := contexts.Merge(callCtx, w.ctx)
+	defer stop()
+	ahead, err := w.enqueue(ctx, mayWait, w.commit)
+	entered := w.lastHeader.Load()
+	if err == nil && w.joined && w.value != value {
+		err = e.Resume(w.key, w.revision).proclaim(ctx, value)
+	}
+	if err := w.settle(callCtx, ctx, ahead, err); err != nil {
+		return nil, err
+	}
+	return newLeadership(newHold(w.entry, fence.Exclusive, w.revision, nil), entered), nil
+}
+
+// ownLeaderKey makes the leader key a part of a holder's entry. Call it only before other goroutines use e.
+func (e *entry) ownLeaderKey() {
+	e.mirror, e.outlivesMirror = keys.Leader(e.path, e.attempt()), true
+	e.alsoRemove(e.mirror)
 }

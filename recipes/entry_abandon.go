@@ -37,6 +37,7 @@ func (e *entry) abandon() {
 	if !e.mayExist() || e.session.kind.sharesAttempts() {
 		return
 	}
+
 	tried, tell := context.WithTimeout(context.WithoutCancel(e.session.ctx), abandonTimeout)
 	defer tell()
 	if e.session.kind.servesOneCall() {
@@ -45,6 +46,7 @@ func (e *entry) abandon() {
 		}
 		return
 	}
+
 	e.session.tasks.Go(func() {
 		defer tell()
 		if !e.tryRemove() {
@@ -68,12 +70,16 @@ func (e *entry) tryRemove() (gone bool) {
 	if e.unanswered != 1 || e.revision != 0 || e.named {
 		return false
 	}
+
 	there := txn.Exists(e.key)
 	period := e.session.ttl / 3
 	for waited := time.Duration(0); waited < maxCheckInterval; waited += period {
 		removed, err := txn.Applied(e.session.store.commit(e.session.ctx, txn.When(there, e.deletes()...)))
-		if removed || sent == nil || err != nil && !txn.IsDenied(err) { // a denial probably awaits the creation too
+		if removed || sent == nil {
 			return removed
+		}
+		if err != nil && !txn.IsDenied(err) { // a denial probably awaits the creation too
+			return false
 		}
 
 		select {
@@ -100,13 +106,21 @@ func (e *entry) keepRemoving(remove removeFunc, tried func()) {
 			_, err := remove(ctx)
 			return err
 		})
-		gone := err == nil && !e.mayReturn() || txn.IsDenied(err) && e.wasDenied()
+		gone := e.isGone(err)
 		tried()
 
 		if gone || !retry.Sleep(e.session.ctx, backoff) {
 			return
 		}
 	}
+}
+
+// isGone reports whether e needs no further removal after one that has ended with err.
+func (e *entry) isGone(err error) bool {
+	if txn.IsDenied(err) {
+		return e.wasDenied()
+	}
+	return err == nil && !e.mayReturn()
 }
 
 // wasDenied reports whether the store has also denied the creation of an entry that the user may not remove. That is
@@ -120,7 +134,7 @@ func (e *entry) wasDenied() bool {
 
 	s, exists := e.session, false
 	err := s.store.try(s.ctx, func(ctx context.Context) error {
-		if e.ambiguous() && !e.inEtcdLayout() {
+		if e.needsTombstone() {
 			bury := txn.Txn{Then: []clientv3.Op{s.put(e.tombstone(), "")}, Urgent: true}
 			if _, _, err := s.store.send(coordv1.WithReserve(ctx), bury); err != nil && !txn.IsDenied(err) {
 				return err
@@ -136,4 +150,9 @@ func (e *entry) wasDenied() bool {
 }
 
 // mayReturn reports whether a creation that is still on its way can restore the key after its removal.
-func (e *entry) mayReturn() bool { return e.unanswered > 0 && e.inEtcdLayout() || e.noTombstone.Load() }
+func (e *entry) mayReturn() bool {
+	if e.noTombstone.Load() {
+		return true
+	}
+	return e.unanswered > 0 && e.tombstone() == ""
+}

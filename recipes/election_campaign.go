@@ -25,12 +25,6 @@ import (
 //
 // As with the mirror of a lock, a leadership outlives the deletion of its leader key, which is not written again.
 
-// ownLeaderKey makes the leader key a part of a holder's entry. Call it only before other goroutines use e.
-func (e *entry) ownLeaderKey() {
-	e.mirror, e.outlivesMirror = keys.Leader(e.path, e.attempt()), true
-	e.alsoRemove(e.mirror)
-}
-
 // maxValueInGrant is the largest value that a grant writes twice. A larger one could exceed the store's limit for a request.
 const maxValueInGrant = 16 << 10
 
@@ -42,11 +36,11 @@ type campaign struct {
 	takesKey bool // it takes a leader key, unless the store denies that
 }
 
-func (e *Election) campaignInOwnLayout(ctx context.Context, value string, onlyIfFree bool) (*Leadership, error) {
+func (e *Election) campaignInOwnLayout(ctx context.Context, value string, how waitMode) (*Leadership, error) {
 	c := &campaign{leaders: e.leaders, who: e.holder(), takesKey: e.takesLeaderKey}
 	c.who.BothLayouts = e.mirror != nil
-	c.grantRequest = &grantRequest{contended: &e.contended, granter: c, value: value, skipsLockDelay: true}
-	if err := c.acquireBy(ctx, func(ctx context.Context) error { return c.win(ctx, onlyIfFree) }); err != nil {
+	c.grantRequest = &grantRequest{acquirable: &e.acquirable, granter: c, value: value, skipsLockDelay: true}
+	if err := c.acquireBy(ctx, func(ctx context.Context) error { return c.win(ctx, how) }); err != nil {
 		return nil, err
 	}
 
@@ -64,12 +58,12 @@ func (e *Election) campaignInOwnLayout(ctx context.Context, value string, onlyIf
 }
 
 // win returns when the candidate leads.
-func (c *campaign) win(ctx context.Context, onlyIfFree bool) error {
-	err := c.winGrant(ctx, onlyIfFree)
+func (c *campaign) win(ctx context.Context, how waitMode) error {
+	err := c.winGrant(ctx, how)
 	if txn.IsDenied(err) && c.takesKey { // the same attempt goes on without the key, and keeps its position
 		c.takesKey = false
 		c.holding.relatedKeys = nil
-		err = c.winGrant(ctx, onlyIfFree)
+		err = c.winGrant(ctx, how)
 	}
 	if err != nil {
 		return err
@@ -84,14 +78,14 @@ func (c *campaign) win(ctx context.Context, onlyIfFree bool) error {
 		return nil
 	}
 
-	err = c.finishPending(ctx, onlyIfFree)
+	err = c.finishPending(ctx, how)
 	if txn.IsDenied(err) { // the removal of the holder's key must not be denied too
 		c.holding.relatedKeys = nil
 	}
 	return err
 }
 
-func (c *campaign) winGrant(ctx context.Context, onlyIfFree bool) error {
+func (c *campaign) winGrant(ctx context.Context, how waitMode) error {
 	w := c.waiting
 	w.puts = []clientv3.Op{c.session.put(w.key, c.value), c.putAbout(w.key, c.takesKey)}
 	w.relatedKeys = []string{c.holding.key}
@@ -101,7 +95,7 @@ func (c *campaign) winGrant(ctx context.Context, onlyIfFree bool) error {
 		w.puts = append(w.puts, clientv3.OpDelete(key))
 		w.alsoRemove(key) // a transfer may put it while the candidate gives up
 	}
-	return c.obtain(ctx, onlyIfFree)
+	return c.obtain(ctx, how)
 }
 
 func (c *campaign) putAbout(key string, isPending bool) clientv3.Op {
@@ -153,7 +147,7 @@ func withoutPending(about *mvccpb.KeyValue) string {
 }
 
 // finishPending returns when the candidate, which has the grant, is not pending. Other processes may do the same for it.
-func (c *campaign) finishPending(ctx context.Context, onlyIfFree bool) error {
+func (c *campaign) finishPending(ctx context.Context, how waitMode) error {
 	h := c.holding
 	about, err := h.readAbout(ctx)
 	switch {
@@ -189,7 +183,7 @@ func (c *campaign) finishPending(ctx context.Context, onlyIfFree bool) error {
 		stillPending := []clientv3.Cmp{h.guard(), txn.Unchanged(about), txn.CreatedAt(h.mirror, key.GetCreateRevision())}
 		if key == nil {
 			_, err = c.session.store.commit(ctx, txn.Urgent(stillPending, c.session.put(h.mirror, h.value)))
-		} else if err = c.awaitEtcdCandidates(ctx, key, onlyIfFree); err == nil {
+		} else if err = c.awaitEtcdCandidates(ctx, key, how); err == nil {
 			_, err = c.session.store.commit(ctx, txn.Urgent(stillPending, c.session.put(string(about.Key), withoutPending(about))))
 		}
 
@@ -201,7 +195,7 @@ func (c *campaign) finishPending(ctx context.Context, onlyIfFree bool) error {
 }
 
 // awaitEtcdCandidates returns when no candidate of etcd is older than the leader key.
-func (c *campaign) awaitEtcdCandidates(ctx context.Context, key *mvccpb.KeyValue, onlyIfFree bool) error {
+func (c *campaign) awaitEtcdCandidates(ctx context.Context, key *mvccpb.KeyValue, how waitMode) error {
 	inEtcd := &object{session: c.session, what: electionKind, path: keys.EtcdPath(c.name())}
 	w := &waiter{entry: inEtcd.newEntry(string(key.Key), ""), queue: etcdQueue{EtcdQueue: keys.EtcdQueue{Path: inEtcd.path, SkipsData: true}, skipsLocks: true}}
 	w.revision = key.CreateRevision
@@ -213,7 +207,7 @@ func (c *campaign) awaitEtcdCandidates(ctx context.Context, key *mvccpb.KeyValue
 	if err != nil || ahead == nil {
 		return err
 	}
-	if onlyIfFree {
+	if how == tryOnly {
 		return ErrLocked
 	}
 

@@ -53,12 +53,7 @@ func newObject(s *Session, what, prefix, name, reason string, invalid error) obj
 }
 
 // name returns the name that the caller has given.
-func (o *object) name() string {
-	if o.inEtcdLayout() {
-		return strings.TrimSuffix(o.path, "/")
-	}
-	return keys.Name(o.path)
-}
+func (o *object) name() string { return o.layout().name(o.path) }
 
 // do performs one call, which ends with the session at the latest.
 func (o *object) do(ctx context.Context, verb string, call func(context.Context) error) error {
@@ -97,15 +92,15 @@ func (o *object) keyDeleted() error {
 	return &LostError{What: o.what + " " + o.path, Err: ErrKeyDeleted}
 }
 
-// contended is an object with holders and waiters: a lock, a semaphore, an election or a queue.
-type contended struct {
+// acquirable is an object with holders and waiters: a lock, a semaphore, an election or a queue.
+type acquirable struct {
 	object
 	attempt string // "" makes a new one for each acquisition
 }
 
 // Resource is the name that fencing tokens have for this resource: pass it to fence.NewGuard and similar functions. It
 // is "" if the name is invalid.
-func (p contended) Resource() string { return resourceOf(p.path) }
+func (p acquirable) Resource() string { return resourceOf(p.path) }
 
 // resourceOf returns the form that a path has in tokens.
 func resourceOf(path string) string {
@@ -149,7 +144,7 @@ func withDefaults[O any, P interface {
 }
 
 // newAttempt returns the attempt of the options, or else a name that no other attempt has or had.
-func (p *contended) newAttempt() string {
+func (p *acquirable) newAttempt() string {
 	if p.attempt != "" {
 		return p.attempt
 	}
@@ -157,7 +152,7 @@ func (p *contended) newAttempt() string {
 }
 
 // entryIn returns the entry of an attempt from newAttempt in a directory.
-func (p *contended) entryIn(dir, attempt, value string) *entry {
+func (p *acquirable) entryIn(dir, attempt, value string) *entry {
 	e := p.newEntry(p.path+dir+attempt, value)
 	e.named = p.attempt != ""
 	return e

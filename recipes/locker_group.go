@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -12,9 +11,101 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/storeerr"
-	"github.com/coordd/coordd/recipes/internal/txn"
-	"github.com/coordd/coordd/recipes/retry"
 )
+
+// callGroups has a group for each groupKey with running or recent calls of WithLock and its siblings. It is a
+// global because those calls get only etcd's client, which has no room for our state.
+var callGroups = groupPool{groups: map[groupKey]*pooledGroup{}}
+
+// groupPool decides how long a callGroup lives. To open and close a session costs more than a lock does, so a group
+// stays idle for one TTL after its last call, or until its client is closed. The lease of an idle group has no keys: a
+// program may exit without revoking it.
+type groupPool struct {
+	mu     sync.Mutex // guards groups, and the fields of each pooledGroup
+	groups map[groupKey]*pooledGroup
+}
+
+// pooledGroup is a group with its state in the pool.
+type pooledGroup struct {
+	*callGroup
+	calls   int  // that are running; 0 while the group is idle
+	isDirty bool // a call may have left keys, which only the end of their lease removes
+	// resume ends the idle time. If it returns false, the group closes in the background and must not be used.
+	resume func() bool
+}
+
+// contexts.Merge begins a call, which must end with leave.
+func (p *groupPool) join(key groupKey) *pooledGroup {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	g, usable := p.groups[key]
+	if usable && g.calls == 0 {
+		usable = g.resume()
+	}
+	if !usable {
+		g = &pooledGroup{callGroup: &callGroup{groupKey: key}}
+		p.groups[key] = g
+	}
+	g.calls++
+	return g
+}
+
+// leaseState says whether a call that has ended may still have keys in the store.
+type leaseState int
+
+const (
+	hasNoKeys leaseState = iota
+	mayHaveKeys
+)
+
+// leave ends a call. left is how it leaves its session. The last caller closes a group that
+// cannot stay idle, and waits for the store until ctx ends.
+func (p *groupPool) leave(ctx context.Context, g *pooledGroup, left leaseState) {
+	if mustClose := p.endCall(g, left); mustClose {
+		g.close(ctx)
+	}
+}
+
+func (p *groupPool) endCall(g *pooledGroup, left leaseState) (mustClose bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	g.calls--
+	g.isDirty = g.isDirty || left == mayHaveKeys
+	if g.calls > 0 {
+		return false
+	}
+	if g.isDirty || !g.isReusable() {
+		delete(p.groups, g.groupKey)
+		return true
+	}
+	p.keepIdle(g)
+	return false
+}
+
+// keepIdle closes a group after one TTL or with its client, unless g.resume comes first. p.mu is held.
+func (p *groupPool) keepIdle(g *pooledGroup) {
+	idle, endIdle := context.WithTimeout(g.client.Ctx(), g.ttl())
+	cancelClose := context.AfterFunc(idle, func() {
+		p.remove(g)
+		g.close(g.client.Ctx())
+	})
+	g.resume = func() bool {
+		defer endIdle()
+		if !g.isReusable() {
+			return false
+		}
+		return cancelClose()
+	}
+}
+
+// remove forgets a group, unless join has replaced it already.
+func (p *groupPool) remove(g *pooledGroup) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.groups[g.groupKey] == g {
+		delete(p.groups, g.groupKey)
+	}
+}
 
 // groupKey is what calls must have in common to share a session.
 type groupKey struct {
@@ -30,11 +121,11 @@ type sessionTiming struct {
 
 func (t sessionTiming) ttl() time.Duration { return time.Duration(t.ttlSeconds) * time.Second }
 
-// callerGroup is what the calls of one client share. A session for each would overload the store: its
+// callGroup is what the calls of one client share. A session for each would overload the store: its
 // streams each cost a login.
-type callerGroup struct {
+type callGroup struct {
 	groupKey
-	queues refCounted[target, *callerQueue]
+	queues refCounted[target, *callQueue]
 
 	mu       sync.Mutex // guards sessions, and their callers
 	sessions []*sharedSession
@@ -65,7 +156,7 @@ func (t target) defaultPrefix() string {
 func (t target) isHeldBy(h *Hold) bool { return t == target{h.entry.what, h.entry.name()} }
 
 // joinSession returns a session that has room for one more caller, until leave.
-func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
+func (g *callGroup) joinSession() (_ *SessionProvider, leave func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	i := slices.IndexFunc(g.sessions, func(s *sharedSession) bool { return s.callers < maxSessionCallers })
@@ -84,7 +175,7 @@ func (g *callerGroup) joinSession() (_ *SessionProvider, leave func()) {
 
 // isReusable reports whether a group without calls has exactly one session, whose renewals are on time. A session that
 // has missed a renewal could expire just after the next grant. The further sessions of a burst are not worth renewing.
-func (g *callerGroup) isReusable() bool {
+func (g *callGroup) isReusable() bool {
 	if len(g.sessions) != 1 {
 		return false
 	}
@@ -96,7 +187,7 @@ func (g *callerGroup) isReusable() bool {
 //
 // After an outage each lease has its whole TTL again, and the next caller would wait behind its own process. So a revocation
 // without an answer goes on until the store is back or the client is closed.
-func (g *callerGroup) close(ctx context.Context) {
+func (g *callGroup) close(ctx context.Context) {
 	for _, s := range g.sessions {
 		if storeerr.IsTransient(s.closeWithin(ctx)) {
 			go func() { _ = s.current.revoke(g.client.Ctx(), s.current.lease) }() // if the store refuses, the lease expires
@@ -120,60 +211,4 @@ func lockerSessionOptions(client *clientv3.Client, timing sessionTiming) *Sessio
 			}
 		},
 	}
-}
-
-// sessionAcquirer is one acquisition with a given session.
-type sessionAcquirer func(context.Context, *Session) (*Hold, error)
-
-// acquireInSession counts the caller toward a session until its wait or its hold has ended.
-func (g *callerGroup) acquireInSession(ctx context.Context, t target, acquire sessionAcquirer) (*Hold, error) {
-	sessions, leave := g.joinSession()
-	hold, err := acquireThroughOutages(ctx, sessions, acquire)
-	if err != nil {
-		leave()
-		return nil, explainDenial(err, t.name)
-	}
-	context.AfterFunc(hold.Context(), leave)
-	return hold, nil
-}
-
-// explainDenial adds to a denied permission how to get it. It returns other errors as they are.
-func explainDenial(err error, name string) error {
-	if !txn.IsDenied(err) {
-		return err
-	}
-	return fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, name+"/")
-}
-
-// acquireThroughOutages calls acquire, and again with a new session after each outage.
-func acquireThroughOutages(ctx context.Context, sessions *SessionProvider, acquire sessionAcquirer) (*Hold, error) {
-	for {
-		hold, err := acquireInLiveSession(ctx, sessions, acquire)
-		if !IsOutage(err) || ctx.Err() != nil {
-			return hold, err
-		}
-		if !retry.Sleep(ctx, restartDelay) {
-			return nil, errors.Join(ctx.Err(), err)
-		}
-	}
-}
-
-// acquireInLiveSession calls acquire, and once more if the session turns out to have ended before the caller could enter
-// a queue. An idle session hears late that its lease was revoked, or that the store was restored.
-func acquireInLiveSession(ctx context.Context, sessions *SessionProvider, acquire sessionAcquirer) (*Hold, error) {
-	s, err := sessions.Session(ctx)
-	if err != nil {
-		return nil, err
-	}
-	created := stateOf[createdEntries](s).Load()
-	hold, err := acquire(ctx, s)
-	hasEnded := errors.Is(err, ErrLeaseGone) || errors.Is(err, ErrEpochChanged)
-	if !hasEnded || stateOf[createdEntries](s).Load() > created {
-		return hold, err
-	}
-	s, err = sessions.Session(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return acquire(ctx, s)
 }

@@ -22,7 +22,7 @@ const (
 
 // workUntilStopped implements Locker.RetryFailedShards. It calls the function again after each error or panic, and returns
 // when the function returns nil, ctx ends, or the hold is lost.
-func (c *shareCall) workUntilStopped(ctx context.Context, shard int, hold *Hold, events *caller) {
+func (c *shareCall) workUntilStopped(ctx context.Context, shard int, hold *Hold, events *lockerCall) {
 	isStopped := func() bool { return hold.Valid() != nil || ctx.Err() != nil }
 
 	var backoff time.Duration

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -17,10 +18,12 @@ type removeFunc func(context.Context) (held bool, err error)
 // remove deletes e permanently. held reports whether e existed with its revision, or may have. remove can be repeated,
 // also concurrently.
 func (e *entry) remove(ctx context.Context) (held bool, err error) {
+	// The key of an ambiguous entry may have an unknown revision. Its deletion needs no condition, because only e uses the name.
 	t := txn.Txn{Then: e.deletes()}
-	if !e.ambiguous() && e.revision != 0 { // else the key may have an unknown revision, and only e uses the name
+	if !e.ambiguous() && e.revision != 0 {
 		t.If = []clientv3.Cmp{e.guard()}
 	}
+
 	resp, earlier, err := e.commitRemoval(ctx, t)
 	switch {
 	case err != nil:
@@ -30,18 +33,18 @@ func (e *entry) remove(ctx context.Context) (held bool, err error) {
 	case !e.ambiguous():
 		return true, nil
 	}
-	for _, kv := range resp.Responses[0].GetResponseDeleteRange().GetPrevKvs() {
-		held = held || string(kv.Key) == e.key && kv.CreateRevision == e.revision
-	}
-	return held || earlier, nil
+
+	isEntry := func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == e.key && kv.CreateRevision == e.revision }
+	return earlier || slices.ContainsFunc(resp.Responses[0].GetResponseDeleteRange().GetPrevKvs(), isEntry), nil
 }
 
 // commitRemoval commits a transaction that removes e if it succeeds. It adds the tombstone if a creation is ambiguous.
 // earlier reports whether another such transaction may have been applied.
 func (e *entry) commitRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.TxnResponse, earlier bool, err error) {
-	if !e.ambiguous() || e.inEtcdLayout() {
+	if !e.needsTombstone() {
 		return e.sendRemoval(ctx, t)
 	}
+
 	withTombstone := t
 	withTombstone.Then = append(slices.Clip(t.Then), e.session.put(e.tombstone(), ""))
 	resp, earlier, err = e.sendRemoval(coordv1.WithReserve(ctx), withTombstone)
@@ -51,6 +54,7 @@ func (e *entry) commitRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.Tx
 		}
 		return resp, earlier, err
 	}
+
 	// Nothing may stay held for lack of space. Without the tombstone, a named attempt can begin again, and a late copy
 	// of this removal must not end that one.
 	now, err := e.session.store.get(ctx, e.key, clientv3.WithCountOnly())
@@ -61,6 +65,9 @@ func (e *entry) commitRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.Tx
 	t.If = append(slices.Clip(t.If), clientv3.Compare(clientv3.CreateRevision(e.key), "<", now.Header.Revision+1))
 	return e.sendRemoval(ctx, t)
 }
+
+// needsTombstone reports whether a creation of e may still be applied, and a tombstone can stop it.
+func (e *entry) needsTombstone() bool { return e.ambiguous() && e.tombstone() != "" }
 
 // sendRemoval is one try of commitRemoval.
 func (e *entry) sendRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.TxnResponse, earlier bool, err error) {
@@ -91,18 +98,13 @@ func (e *entry) deletes() []clientv3.Op {
 	if e.ambiguous() {
 		opts = append(opts, clientv3.WithPrevKV())
 	}
-	if !e.inEtcdLayout() { // there, keys of other attempts may begin with e.key
-		opts = append(opts, clientv3.WithPrefix())
-	}
-	return append([]clientv3.Op{clientv3.OpDelete(e.key, opts...)}, txn.DeletePrefixes(e.relatedKeys...)...)
+	return append([]clientv3.Op{e.layout().deleteKey(e.key, opts...)}, txn.DeletePrefixes(e.relatedKeys...)...)
 }
 
 // removeRest deletes e's remaining keys when somebody else has deleted its key.
 func (e *entry) removeRest(ctx context.Context) error {
-	rest := e.relatedKeys
-	if !e.inEtcdLayout() {
-		rest = append(slices.Clip(rest), e.key+"/")
-	} else if len(rest) == 0 || e.session.kind.servesOneCall() { // all attempts of an attached lease share these keys
+	rest := e.layout().leftovers(e)
+	if len(rest) == 0 {
 		return nil
 	}
 	_, _, err := e.session.store.send(ctx, txn.Txn{Then: txn.DeletePrefixes(rest...), Urgent: true})

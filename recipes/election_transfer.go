@@ -129,7 +129,7 @@ func (e *entry) offer(ctx context.Context, next successor) error {
 		return e.handOver(ctx, next, e.deletes(), append(offer, e.session.put(e.tombstone(), "")))
 	}
 
-	// The user of a Claim may also lack the rights to the leader's lease, and to its leader key, which the leader then
+	// The user of a RemoteHold may also lack the rights to the leader's lease, and to its leader key, which the leader then
 	// deletes itself.
 	puts := slices.Concat(offer, []clientv3.Op{clientv3.OpPut(e.tombstone(), "")})
 	err = e.handOver(ctx, next, e.deletes(), puts)

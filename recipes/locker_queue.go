@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// callerQueue is where the calls of a callerGroup queue for one target. One of them at a time waits in the store, so other
+// callQueue is where the calls of a callGroup queue for one target. One of them at a time waits in the store, so other
 // processes get their turn between ours, and one at a time tries. The others learn from their answers, and send nothing.
-type callerQueue struct {
+type callQueue struct {
 	waitTurn chan struct{} // has a value while a caller waits in the store
 	tryTurn  chan struct{} // has a value while a caller tries
 
@@ -22,12 +22,12 @@ type callerQueue struct {
 	waitingIn *Session   // of the caller that the store has told to wait, or nil
 }
 
-func newCallerQueue(target) *callerQueue {
-	return &callerQueue{waitTurn: make(chan struct{}, 1), tryTurn: make(chan struct{}, 1)}
+func newCallQueue(target) *callQueue {
+	return &callQueue{waitTurn: make(chan struct{}, 1), tryTurn: make(chan struct{}, 1)}
 }
 
 // wait calls acquire in the caller's turn, unless ctx or limit ends before. It calls onWait if another caller has the turn.
-func (q *callerQueue) wait(ctx, limit context.Context, onWait func(), acquire func() (*Hold, error)) (*Hold, error) {
+func (q *callQueue) wait(ctx, limit context.Context, onWait func(), acquire func() (*Hold, error)) (*Hold, error) {
 	if q.awaitTurn(ctx, limit, onWait) {
 		defer func() { <-q.waitTurn }()
 	}
@@ -42,7 +42,7 @@ func (q *callerQueue) wait(ctx, limit context.Context, onWait func(), acquire fu
 }
 
 // try calls acquire in the caller's turn. A refusal also counts for all who were here before that try began.
-func (q *callerQueue) try(ctx context.Context, acquire func() (*Hold, error)) (*Hold, error) {
+func (q *callQueue) try(ctx context.Context, acquire func() (*Hold, error)) (*Hold, error) {
 	earlier := q.tries.Load()
 	select {
 	case q.tryTurn <- struct{}{}:
@@ -64,7 +64,7 @@ func (q *callerQueue) try(ctx context.Context, acquire func() (*Hold, error)) (*
 }
 
 // awaitTurn takes the turn to wait in the store. It reports false if ctx or limit ends first.
-func (q *callerQueue) awaitTurn(ctx, limit context.Context, onWait func()) bool {
+func (q *callQueue) awaitTurn(ctx, limit context.Context, onWait func()) bool {
 	select {
 	case q.waitTurn <- struct{}{}:
 		return true
@@ -82,28 +82,28 @@ func (q *callerQueue) awaitTurn(ctx, limit context.Context, onWait func()) bool 
 }
 
 // noteAnswer records that the store has just answered a caller.
-func (q *callerQueue) noteAnswer() {
+func (q *callQueue) noteAnswer() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.answered = time.Now()
 }
 
 // noteWaiting records the session in which a caller now waits in the store; nil says that the wait has ended.
-func (q *callerQueue) noteWaiting(s *Session) {
+func (q *callQueue) noteWaiting(s *Session) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waitingIn = s
 }
 
 // lastAnswer returns when the store last answered a caller, or the zero time.
-func (q *callerQueue) lastAnswer() time.Time {
+func (q *callQueue) lastAnswer() time.Time {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.answered
 }
 
 // lastContact is lastAnswer, or the present while a caller waits in the store: no answer is due then.
-func (q *callerQueue) lastContact() time.Time {
+func (q *callQueue) lastContact() time.Time {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.waitingIn != nil && q.waitingIn.store.isConnected() {

@@ -29,25 +29,21 @@ func endsWithEtcdKey(kv *mvccpb.KeyValue) bool {
 	return isEntry && keys.ParseEntryValue(string(kv.Value)).BothLayouts
 }
 
-// needsMirror reports whether e ends when its key in the other layout is deleted.
-func (e *entry) needsMirror() bool { return e.mirror != "" && !e.outlivesMirror }
-
-// removeMirrorIfBroken deletes the mirror of an entry that another client has deleted. Call it after e.ctx has ended.
-func (e *entry) removeMirrorIfBroken() {
-	if !errors.Is(context.Cause(e.ctx), ErrKeyDeleted) {
+// removeMirrorAfterBreak arranges that e deletes its mirror if another client deletes only its key.
+func (e *entry) removeMirrorAfterBreak() {
+	if !e.outlivesMirror {
 		return
 	}
-	s := e.session
-	s.tasks.Go(func() {
-		_ = removeMirror(s.ctx, s.store.persistent(), e.path, e.attempt(), s.lease) // Unlock tries again
-	})
-}
 
-// RemoveMirror deletes what is left in etcd's layout of a hold that has ended. lease is that of the holder. It
-// changes nothing while the hold lasts, or if the user may not write those keys.
-func (c *Claim) RemoveMirror(ctx context.Context, lease clientv3.LeaseID) error {
-	_, _, attempt, _ := keys.Split(c.key)
-	return removeMirror(ctx, txn.Hedged(c.client), c.path, attempt, lease)
+	s := e.session
+	context.AfterFunc(e.ctx, func() {
+		if !errors.Is(context.Cause(e.ctx), ErrKeyDeleted) {
+			return
+		}
+		s.tasks.Go(func() {
+			_ = removeMirror(s.ctx, s.store.persistent(), e.path, e.attempt(), s.lease) // Unlock tries again
+		})
+	})
 }
 
 // removeAndThenMirror is remove for an entry that does not know whether its user may write the mirror.
@@ -92,9 +88,8 @@ const (
 	leftoverMirror                        // of one of our locks that has ended
 )
 
-// sweepMirrors deletes the leftover mirrors among the contenders of etcd's queue, and returns the other contenders. With
-// skipsLocks, it returns no mirror at all.
-func sweepMirrors(ctx context.Context, s *Session, contenders []*mvccpb.KeyValue, skipsLocks bool) ([]*mvccpb.KeyValue, error) {
+// sweepMirrors deletes the leftover mirrors among some contenders, and returns those that the queue waits for.
+func (l etcdQueue) sweepMirrors(ctx context.Context, s *Session, contenders []*mvccpb.KeyValue) ([]*mvccpb.KeyValue, error) {
 	var live []*mvccpb.KeyValue
 	for _, kv := range contenders {
 		kind, err := kindOfContender(ctx, s, kv)
@@ -108,7 +103,7 @@ func sweepMirrors(ctx context.Context, s *Session, contenders []*mvccpb.KeyValue
 			if _, err := s.store.commit(ctx, txn.When(txn.CreatedAt(key, kv.CreateRevision), clientv3.OpDelete(key))); err != nil {
 				return nil, err
 			}
-		case kind == foreignContender, !skipsLocks:
+		case kind == foreignContender, !l.skipsLocks:
 			live = append(live, kv)
 		}
 	}

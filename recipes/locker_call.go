@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -22,24 +23,24 @@ const (
 // errWaitOver says that Locker.MaxWait has passed.
 var errWaitOver = errors.New("recipes: the wait is over")
 
-// caller is one call of a Locker on its way to a hold. Only the call's goroutine changes it.
-type caller struct {
+// lockerCall is one call of a Locker on its way to a hold. Only the call's goroutine changes it.
+type lockerCall struct {
 	Locker
 	target   target
 	acquirer acquirer
-	group    *callerGroup
+	group    *callGroup
 	began    time.Time
 
-	queue  *callerQueue // during acquire
-	waited bool         // whether Notify was told so
+	queue  *callQueue // during acquire
+	waited bool       // whether Notify was told so
 }
 
 // acquire waits for a hold as long as ctx and the options allow.
-func (c *caller) acquire(ctx context.Context) (hold *Hold, err error) {
+func (c *lockerCall) acquire(ctx context.Context) (hold *Hold, err error) {
 	if slices.ContainsFunc(nestedIn(ctx), c.target.isHeldBy) { // the callers in the shared queue may wait for this one
-		c.queue = newCallerQueue(c.target)
+		c.queue = newCallQueue(c.target)
 	} else {
-		c.queue = c.group.queues.join(c.target, newCallerQueue)
+		c.queue = c.group.queues.join(c.target, newCallQueue)
 		defer c.group.queues.leave(c.target)
 	}
 
@@ -60,7 +61,7 @@ func (c *caller) acquire(ctx context.Context) (hold *Hold, err error) {
 
 // waitThenTry ends a limited wait with a try. So even the shortest wait gets what is free, and ErrLocked is always an
 // answer that the store has given after the wait.
-func (c *caller) waitThenTry(call context.Context) (hold *Hold, err error) {
+func (c *lockerCall) waitThenTry(call context.Context) (hold *Hold, err error) {
 	ctx, stop := context.WithCancelCause(call)
 	defer stop(nil)
 	limit, endLimit := context.WithTimeoutCause(context.Background(), c.MaxWait, errWaitOver)
@@ -74,7 +75,7 @@ func (c *caller) waitThenTry(call context.Context) (hold *Hold, err error) {
 		hold, err = c.wait(ctx, limit)
 	}
 	if c.Try || errors.Is(err, errWaitOver) {
-		hold, err = c.queue.try(ctx, func() (*Hold, error) { return c.ask(ctx, true, nil) })
+		hold, err = c.queue.try(ctx, func() (*Hold, error) { return c.ask(ctx, tryOnly, nil) })
 	}
 
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
@@ -93,7 +94,7 @@ func (c *caller) waitThenTry(call context.Context) (hold *Hold, err error) {
 
 // awaitSilence returns when ctx ends, or when the store has owed the queue an answer for tryTimeout of this call. While it
 // answers the callers ahead, this one keeps its turn.
-func (c *caller) awaitSilence(ctx context.Context) {
+func (c *lockerCall) awaitSilence(ctx context.Context) {
 	since := c.queue.lastContact()
 	if since.Before(c.began) {
 		since = c.began
@@ -110,7 +111,7 @@ func (c *caller) awaitSilence(ctx context.Context) {
 
 // wait waits in the process and then in the store. If limit ends first, the error is its cause. limit does not interrupt
 // the request that enters the store's queue: the key of that request could make the next try fail.
-func (c *caller) wait(ctx, limit context.Context) (*Hold, error) {
+func (c *lockerCall) wait(ctx, limit context.Context) (*Hold, error) {
 	waiting, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	onWait := func() {
@@ -121,7 +122,7 @@ func (c *caller) wait(ctx, limit context.Context) (*Hold, error) {
 	hasAsked := false
 	hold, err := c.queue.wait(ctx, limit, c.notifyWaiting, func() (*Hold, error) {
 		hasAsked = true
-		return c.ask(waiting, false, onWait)
+		return c.ask(waiting, mayWait, onWait)
 	})
 	switch {
 	case err != nil && waiting.Err() != nil && ctx.Err() == nil:
@@ -133,7 +134,7 @@ func (c *caller) wait(ctx, limit context.Context) (*Hold, error) {
 }
 
 // ask acquires from the store, and tells the queue what the store answers. onWait is called when the caller must wait there.
-func (c *caller) ask(ctx context.Context, onlyIfFree bool, onWait func()) (*Hold, error) {
+func (c *lockerCall) ask(ctx context.Context, how waitMode, onWait func()) (*Hold, error) {
 	return c.group.acquireInSession(ctx, c.target, func(ctx context.Context, s *Session) (*Hold, error) {
 		waits := false
 		options := &callOptions{identity: c.Identity, reportsHold: true, onLoss: c.queue.noteAnswer, onWait: func() {
@@ -143,7 +144,7 @@ func (c *caller) ask(ctx context.Context, onlyIfFree bool, onWait func()) (*Hold
 			onWait()
 		}}
 
-		hold, err := c.acquirer(ctx, s, options, onlyIfFree)
+		hold, err := c.acquirer(ctx, s, options, how)
 		if !IsOutage(err) && (waits || ctx.Err() == nil) {
 			c.queue.noteAnswer()
 		}
@@ -152,4 +153,60 @@ func (c *caller) ask(ctx context.Context, onlyIfFree bool, onWait func()) (*Hold
 		}
 		return hold, err
 	})
+}
+
+// A call of a Locker may wait in its process, try two layouts, outlast several sessions and end with a try. So the events
+// of its session do not describe it, and it has its own.
+
+// notify tells Locker.Notify a state of the call.
+func (c *lockerCall) notify(state State, after time.Duration, err error) {
+	if c.Notify == nil || *c.Notify == nil {
+		return
+	}
+
+	t := c.target
+	path, _ := keys.Path(t.defaultPrefix(), t.name) // an invalid name is the error of the call
+	(*c.Notify)(Event{State: state, Kind: t.kind, Name: t.name, What: t.kind + " " + path, After: after, Err: err})
+}
+
+// notifyWaiting reports the first reason to wait, in the process or in the store.
+func (c *lockerCall) notifyWaiting() {
+	if !c.waited {
+		c.waited = true
+		c.notify(Waiting, 0, nil)
+	}
+}
+
+// notifyFailure reports a call that ends without a hold.
+func (c *lockerCall) notifyFailure(ctx context.Context, err error) {
+	switch after := time.Since(c.began); {
+	case errors.Is(err, ErrLocked) && c.Try:
+		c.notify(Busy, after, err)
+	case errors.Is(err, ErrLocked), isTimeout(err):
+		c.notify(TimedOut, after, err)
+	case IsOutage(err):
+		c.notify(Unavailable, after, err)
+	case ctx.Err() == nil:
+		c.notify(Failed, after, err)
+	case c.waited:
+		c.notify(Released, after, nil)
+	}
+}
+
+// notifyHolding reports the hold and, as soon as it ends, how. awaitEnd returns after that second event.
+func (c *lockerCall) notifyHolding(hold *Hold) (awaitEnd func()) {
+	if c.Notify == nil {
+		return func() {}
+	}
+
+	since := time.Now()
+	c.notify(Holding, since.Sub(c.began), hold.warning)
+
+	reported := make(chan struct{})
+	context.AfterFunc(hold.Context(), func() {
+		defer close(reported)
+		state, why := hold.entry.ending()
+		c.notify(state, time.Since(since), why)
+	})
+	return func() { <-reported }
 }
