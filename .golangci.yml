@@ -40,13 +40,14 @@ linters:
             - github.com/coordd/coordd/proto/
         recipes: # The lock library works on etcd too, and does not need the kits that check tokens.
           list-mode: lax
-          files: ["!$test", "${config-path}/recipes/*.go", "${config-path}/recipes/connection/**", "${config-path}/recipes/internal/**"]
+          files: ["!$test", "${config-path}/recipes/*.go", "${config-path}/recipes/{admin,connection,services}/**", "${config-path}/recipes/internal/**"]
           deny:
             - pkg: github.com/coordd/coordd/
           allow:
             - github.com/coordd/coordd/proto/coordv1
             - github.com/coordd/coordd/proto/reserved
             - github.com/coordd/coordd/proto/storeerr
+            - github.com/coordd/coordd/recipes$
             - github.com/coordd/coordd/recipes/connection
             - github.com/coordd/coordd/recipes/credentials
             - github.com/coordd/coordd/recipes/fence$

@@ -9,15 +9,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// DefaultBarrierPrefix is where the keys of barriers live by default.
-const DefaultBarrierPrefix = reserved.Barriers
-
-// BarrierOptions are a barrier's options; a zero field means its default.
+// BarrierOptions is for changing the defaults of NewBarrier; a zero field means its default.
 type BarrierOptions struct {
 	// Prefix is where the barrier's key lives, by default DefaultBarrierPrefix; see MutexOptions.Prefix.
 	Prefix string
@@ -29,8 +25,7 @@ type BarrierOptions struct {
 	OpensWithSession bool
 }
 
-// Defaults fills the zero fields.
-func (o *BarrierOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultBarrierPrefix) }
+func (o *BarrierOptions) setDefaults() { o.Prefix = cmp.Or(o.Prefix, DefaultBarrierPrefix) }
 
 // Validate names the first field that is out of range.
 func (o *BarrierOptions) Validate() error {
@@ -39,7 +34,8 @@ func (o *BarrierOptions) Validate() error {
 
 // Barrier is for one program that makes any number of others wait, as during the migration of a schema. Hold closes it,
 // Release opens it, and Wait returns when it is open. It has no owner: every client that knows the name may open it. A
-// barrier that was never held is open. A Barrier holds no state and is safe for concurrent use.
+// barrier that was never held is open, so close it before you start the programs that must wait.
+// A Barrier holds no state and is safe for concurrent use.
 type Barrier struct {
 	object
 	options []clientv3.OpOption // of the put that closes it
@@ -47,7 +43,8 @@ type Barrier struct {
 
 // NewBarrier returns the barrier with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewBarrier(s *Session, name string, o *BarrierOptions) *Barrier {
-	options := withDefaults(o)
+	options := valueOf(o)
+	options.setDefaults()
 	b := &Barrier{object: newObject(s, "barrier", options.Prefix, name, options.Reason, options.Validate())}
 	if options.OpensWithSession {
 		b.options = append(b.options, clientv3.WithLease(s.lease))

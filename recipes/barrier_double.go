@@ -11,19 +11,17 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Bounds and defaults of double barriers.
-const (
-	DefaultDoubleBarrierPrefix = reserved.DoubleBarriers
-	// MaxParties lets one transaction compare the key of each party: etcd allows 128 operations in one.
-	MaxParties = 100
-)
+// The keys of a double barrier are <path>/round, for the round that parties now enter, and <path>/g/<round>/… for each round that is not
+// over. The create revision of <path>/round identifies the round. Its version counts the parties that have entered,
+// because each Enter puts the key again. Once the round is full, each party confirms that it is still alive. When all
+// have confirmed, or one that entered is gone, one transaction deletes the key and writes the round's outcome. The next
+// party then creates the next round, and a late Enter request finds that its round is over.
 
-// DoubleBarrierOptions are a double barrier's options; a zero field means its default.
+// DoubleBarrierOptions is for changing the defaults of NewDoubleBarrier; a zero field means its default.
 type DoubleBarrierOptions struct {
 	// Prefix is where the barrier's keys live, by default DefaultDoubleBarrierPrefix; see MutexOptions.Prefix.
 	Prefix string
@@ -31,11 +29,10 @@ type DoubleBarrierOptions struct {
 	Reason string
 }
 
-// Defaults fills the zero fields.
-func (o *DoubleBarrierOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultDoubleBarrierPrefix) }
+func (o *DoubleBarrierOptions) setDefaults() { o.Prefix = cmp.Or(o.Prefix, DefaultDoubleBarrierPrefix) }
 
-// Validate names the first field that is out of range.
-func (o *DoubleBarrierOptions) Validate() error {
+// validate names the first field that is out of range.
+func (o *DoubleBarrierOptions) validate() error {
 	return validateOptions(o.Prefix, o.Reason, "")
 }
 
@@ -43,12 +40,6 @@ func (o *DoubleBarrierOptions) Validate() error {
 // Enter waits until all parties are there, and Round.Leave until each has left or died. So Leave does not tell whether
 // the others have finished their work: if a step needs the results of the step before, use a [Latch] for each step.
 // A DoubleBarrier holds no state and is safe for concurrent use.
-//
-// Its keys are <path>/round, for the round that parties now enter, and <path>/g/<round>/… for each round that is not
-// over. The create revision of <path>/round identifies the round. Its version counts the parties that have entered,
-// because each Enter puts the key again. Once the round is full, each party confirms that it is still alive. When all
-// have confirmed, or one that entered is gone, one transaction deletes the key and writes the round's outcome. The next
-// party then creates the next round, and a late Enter request finds that its round is over.
 type DoubleBarrier struct {
 	object
 	parties int
@@ -57,8 +48,9 @@ type DoubleBarrier struct {
 // NewDoubleBarrier returns the barrier with this name, for 1 to MaxParties parties; all parties must give the same
 // number. nil options mean defaults. See NewMutex for names and errors.
 func NewDoubleBarrier(s *Session, name string, parties int, o *DoubleBarrierOptions) *DoubleBarrier {
-	options := withDefaults(o)
-	b := &DoubleBarrier{newObject(s, "double barrier", options.Prefix, name, options.Reason, options.Validate()), parties}
+	options := valueOf(o)
+	options.setDefaults()
+	b := &DoubleBarrier{newObject(s, "double barrier", options.Prefix, name, options.Reason, options.validate()), parties}
 	if parties < 1 || parties > MaxParties {
 		b.err = errors.Join(b.err, fmt.Errorf("recipes: %d parties of a double barrier are not within 1 to %d", parties, MaxParties))
 	}

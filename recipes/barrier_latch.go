@@ -10,28 +10,20 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Bounds and defaults of latches.
-const (
-	DefaultLatchPrefix = reserved.Latches
-	MaxLatchCount      = keys.MaxCount // 10,000
-)
-
-// LatchOptions are a latch's options; a zero field means its default.
+// LatchOptions is for changing the defaults of NewLatch; a zero field means its default.
 type LatchOptions struct {
 	// Prefix is where the latch's keys live, by default DefaultLatchPrefix; see MutexOptions.Prefix.
 	Prefix string
 }
 
-// Defaults fills the zero fields.
-func (o *LatchOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultLatchPrefix) }
+func (o *LatchOptions) setDefaults() { o.Prefix = cmp.Or(o.Prefix, DefaultLatchPrefix) }
 
-// Validate names the first field that is out of range.
-func (o *LatchOptions) Validate() error { return validateOptions(o.Prefix, "", "") }
+// validate names the first field that is out of range.
+func (o *LatchOptions) validate() error { return validateOptions(o.Prefix, "", "") }
 
 // Latch is for work that must wait until other work is done, such as the next step of a batch. Set creates it, CountDown
 // records that one operation is done, and Wait returns when all are done. Operations have ids, such as the names of the
@@ -43,8 +35,9 @@ type Latch struct{ object }
 
 // NewLatch returns the latch with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewLatch(s *Session, name string, o *LatchOptions) *Latch {
-	options := withDefaults(o)
-	return &Latch{newObject(s, "latch", options.Prefix, name, "", options.Validate())}
+	options := valueOf(o)
+	options.setDefaults()
+	return &Latch{newObject(s, "latch", options.Prefix, name, "", options.validate())}
 }
 
 func (l *Latch) flagKey() flagKey { return flagKey{l.session, l.path + keys.Count} }

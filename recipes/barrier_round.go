@@ -13,7 +13,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/watch"
 )
 
-// Round is one party's participation in a round of a DoubleBarrier. It is safe for concurrent use.
+// Round is for a party of a [DoubleBarrier] to leave the round that it has entered. It is safe for concurrent use.
 type Round struct {
 	barrier    *DoubleBarrier
 	session    *Session

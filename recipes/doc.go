@@ -37,25 +37,33 @@
 //
 // In the manual, docs/reference/recipes.md compares the recipes, and docs/reference/recipe-keys.md has the layout of their keys.
 //
-// # Sessions and holds
+// # Terms
 //
-// A [Session] is a lease that its process keeps alive. Its validity is counted on the local clock, from the moment when
-// the last acknowledged keepalive was sent. So it always ends before the store can grant what the session holds to
-// another one. [Run] begins again with a new session when one is lost. A [SessionProvider] does the same for code that a
-// framework calls.
+// An acquisition is one call that asks for a lock, slots of a semaphore, a leadership or an item of a queue. The other words
+// describe it at different times, or from different sides:
 //
-// A [Hold] is one acquisition. It has a context that ends when ownership ends, a guard for transactions in the same
-// store, and a fence.Token for resources outside the store.
+//   - Its attempt is its unique ID.
+//   - Its entry is its keys in the store. They have the lease of its [Session], and so end with that.
+//   - It is a waiter while its entry is in a queue. A queue is in the order of the keys' create revisions.
+//   - The first waiter of a lock owns it. In the other recipes, a second transaction makes a waiter the owner: its grant.
+//   - Its [Hold] is the ownership, as the caller has it.
+//   - Its [Place] is its entry, as other clients see it.
+//
+// A layout says where the keys of an entry are: in our own, below /coordd/, or in that of etcd's lock library, below <name>/.
+// If an entry is in both, the second key is its mirror. A contender is a key below <name>/ that holds or waits, unlike the data
+// that programs keep there.
+//
+// # What all recipes have in common
 //
 // Named objects, such as Mutex and Queue, hold no state. They, sessions and holds are safe for concurrent use. Calls
-// that only read, such as Places and Leader, also work after the session has ended. A call whose context has no
-// deadline can wait for as long as the session lives.
+// that only read, such as Places and Leader, also work after the session has ended.
 //
-// A member that lags behind cannot grant a lock by mistake: an event from a watch only wakes a waiter, which then asks
-// the cluster's majority.
+// Calls retry temporary errors until their context or their session ends. If a reply is lost, they find out whether the request
+// has succeeded; only [Queue.Put] can fail to. A member that lags behind cannot grant a lock by mistake: an event from a watch
+// only wakes a waiter, which then asks the cluster's majority.
 //
 // No local check can prove that a write arrives in time: the process can pause for any time between the check and the
-// write. Let the resource compare tokens, or put Hold.Guard into the transaction that writes.
+// write. Let the resource compare tokens, or put [Hold.Guard] into the transaction that writes.
 //
 // # Origins
 //
@@ -67,24 +75,9 @@
 // death before all are in breaks a double barrier for all. Gray and Cheriton, "Leases" (SOSP 1989), explain why a
 // lease's holder must count with less time than its grantor: messages take time and clocks drift.
 //
-// # For tools only
+// # For coordd's own programs
 //
-// Programs that use locks need none of these. They are for programs that show or manage the locks of others, or that act
-// for them, as coordctl, locksmith and the lock services of coordd do:
-//
-//   - Kinds, ListKinds, ListNames, List, ListLocks and ListBarriers return Listings by Kind: who holds what, and who waits.
-//   - KeyPrefixes names the keys that a role needs for some names.
-//   - Break takes a place away from its holder. EtcdLockKeys names the keys that release a lock in etcd's layout.
-//   - AttachSession uses a lease that somebody else keeps alive. Election.Resume continues a leadership with it.
-//   - BorrowSession acquires for a client that renews its lease itself. An Attempt, from NewAttempt, ends what such a
-//     session has begun. SessionOptions.Leases, MutexOptions.EndsWithEtcdKey and Hold.Header serve such a server too.
-//   - ResumeSession continues a session without its holds, after Session.Detach.
-//   - A Claim knows an acquisition only by its token: NewRemoteHold tells its Standing, and acts for its holder.
-//     Hold.GivenUp tells the holder of that.
-//   - InPermittedLayout chooses a Layout by the permissions of a user.
-//   - ReadEpoch and BumpEpoch are for restores of backups. HedgeLogins is for clients that Connect has not made.
-//   - ListJobs and ReadJob return each Job with its JobRuns. RetryJob, CancelJob, ForgetJob, ExpectJob, RefuseJob,
-//     JobStart.Announce and Hold.RunManually keep those records for coordctl jobs and for systemd's timers.
-//   - A Candidacy, from NewCandidacy, keeps the record of a machine that may run an elected systemd service. ListServices
-//     and ReadService return each Service with its ServiceCandidates and their ServiceReports, and ForgetCandidate removes one.
+// The lock services of coordd, coordctl and locksmith act for other clients, and need a few calls that your program does not.
+// These may change in any release: [AttachSession], [BorrowSession], [ResumeSession], [Attempt], [RemoteHold], [Layout] and
+// [InPermittedLayout], and each method or option whose comment says so.
 package recipes

@@ -5,17 +5,13 @@ import (
 	"errors"
 
 	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// DefaultElectionPrefix is the default of ElectionOptions.Prefix.
-const DefaultElectionPrefix = reserved.Elections
-
-// ElectionOptions are an election's options; a zero field means its default.
+// ElectionOptions is for changing the defaults of NewElection; a zero field means its default.
 type ElectionOptions struct {
 	// Prefix is where the election's keys live, by default DefaultElectionPrefix; see MutexOptions.Prefix.
 	Prefix string
@@ -35,15 +31,14 @@ type ElectionOptions struct {
 	BothLayouts bool
 }
 
-// Defaults fills the zero fields.
-func (o *ElectionOptions) Defaults() {
+func (o *ElectionOptions) setDefaults() {
 	if o.Prefix == "" && !o.EtcdLayout {
 		o.Prefix = DefaultElectionPrefix
 	}
 }
 
-// Validate names the first field that is out of range.
-func (o *ElectionOptions) Validate() error {
+// validate names the first field that is out of range.
+func (o *ElectionOptions) validate() error {
 	if o.BothLayouts && (o.Prefix != DefaultElectionPrefix || o.Attempt != "") {
 		return errors.New("recipes: an election in both layouts excludes the options Prefix, Attempt and EtcdLayout")
 	}
@@ -53,8 +48,9 @@ func (o *ElectionOptions) Validate() error {
 	return validateOptions(o.Prefix, o.Reason, o.Attempt)
 }
 
-// Election is a named election with one leader at a time. Candidates lead in the order in which they entered, unless a
-// leader transfers its leadership. An Election holds no state and is safe for concurrent use.
+// Election is for a service with one leader at a time, if [Lead] and [Leader] are not enough: it can also follow the changes of
+// the leader, and hand the leadership over. Candidates lead in the order in which they entered, unless a leader transfers its
+// leadership. An Election holds no state.
 //
 // If the user may write the keys below <name>/, a leader also has a key there, which excludes the leaders of etcd's library
 // and etcdctl. Their waiting candidates come before ours, even before the successor of a transfer.
@@ -68,12 +64,13 @@ type Election struct {
 
 // NewElection returns the election with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewElection(s *Session, name string, o *ElectionOptions) *Election {
-	options := withDefaults(o)
-	e := &Election{acquirable: acquirable{newObject(s, electionKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
+	options := valueOf(o)
+	options.setDefaults()
+	e := &Election{acquirable: acquirable{newObject(s, electionKind, options.Prefix, name, options.Reason, options.validate()), options.Attempt}}
 	e.leaders = e.path + keys.HoldersDir
 	e.takesLeaderKey = options.Prefix == DefaultElectionPrefix && !options.NoEtcdKey && !options.BothLayouts
 	if options.EtcdLayout {
-		e.path, e.leaders, e.err = keys.EtcdPath(name), keys.EtcdPath(name), options.Validate()
+		e.path, e.leaders, e.err = keys.EtcdPath(name), keys.EtcdPath(name), options.validate()
 	}
 	if options.BothLayouts {
 		e.mirror = NewElection(s, name, LayoutEtcd.Election())
@@ -109,7 +106,7 @@ func (e *Election) checkCandidate(value string) error {
 // RunForever campaigns, calls lead when elected, resigns after lead has returned, and campaigns again. The context of
 // lead ends with ctx and with the leadership, and carries the token, which fencehttp and fencegrpc send. RunForever
 // returns an error of lead, unless the leadership was lost, or the reason why the session or ctx ended. While the store
-// is full, it waits for space.
+// is full, it waits for space. It resigns as [Mutex.Do] releases.
 func (e *Election) RunForever(ctx context.Context, value string, lead func(context.Context, *Leadership) error) error {
 	for candidacy := *e; ; candidacy.attempt = "" { // only the first candidacy has the given attempt
 		l, err := candidacy.Campaign(ctx, value)
@@ -146,8 +143,9 @@ func (l *Leadership) run(ctx context.Context, lead func(context.Context, *Leader
 	return unconfirmed
 }
 
-// Resume returns the leadership with this key and create revision, which another process won on behalf of the session's
-// lease. It does not ask the store: Verify does. A resumed leadership has no Token, and its context does not end when
+// Resume is for coordd's own programs. It returns the leadership with this key and create revision, which another process
+// has won with the session's lease.
+// It does not ask the store: Verify does. A resumed leadership has no Token, and its context does not end when
 // the key is deleted.
 func (e *Election) Resume(key string, revision int64) *Leadership {
 	c := e.newEntry(key, "")

@@ -19,7 +19,7 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// LeaderState is the leader as of one revision of the store.
+// LeaderState is for finding the leader: [Election.Leader] and [Election.Observe] report it as of one revision of the store.
 type LeaderState struct {
 	// KV is the leader's key, with the value that the leader proclaims; nil while there is no leader.
 	KV *mvccpb.KeyValue

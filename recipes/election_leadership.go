@@ -15,7 +15,8 @@ import (
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Leadership is one term of a leader. It is safe for concurrent use.
+// Leadership is for a leader to guard its writes, to change its value and to step down. [Election.Campaign] returns one
+// for each term. It is safe for concurrent use.
 type Leadership struct {
 	*ownership
 	hold   *Hold
@@ -38,7 +39,8 @@ func (l *Leadership) Hold() *Hold { return l.hold }
 // Revision is the create revision of Key.
 func (l *Leadership) Revision() int64 { return l.entry.revision }
 
-// Header is the header of the store's latest reply to the creation of Key, to Proclaim or to Resign. Do not modify it.
+// Header is for coordd's own programs.
+// It is the header of the store's latest reply to the creation of Key, to Proclaim or to Resign. Do not modify it.
 func (l *Leadership) Header() *pb.ResponseHeader { return l.header.Load() }
 
 // Proclaim replaces the leader's value. The error is a *LostError if the leadership has ended, and another error if the

@@ -42,13 +42,13 @@ func reportsTurns(s *Session) bool {
 	return s.store.isDirect() && (s.store.isCoordd.Load() || mayBeCoordd)
 }
 
-// usesTurnAsHint reports whether a lock in both layouts should wait for its turn in the queue of recipes, because that
+// usesTurnAsHint reports whether a lock in both layouts should wait for its turn in our own queue, because that
 // wait takes fewer messages than a watch, and can be hedged. The turn grants nothing: a key in etcd's queue may be ahead.
 func (w *waiter) usesTurnAsHint(ahead *predecessor) bool {
 	return w.outlivesMirror && reportsTurns(w.session) && strings.HasPrefix(ahead.key, w.queue.ownPrefix())
 }
 
-// awaitTurn waits for one try until w is first in the queue of recipes. It returns nil if no turn came, for whatever reason.
+// awaitTurn waits for one try until w is first in our own queue. It returns nil if no turn came, for whatever reason.
 //
 // A silent member would hold up everybody behind w, and looks just like a long wait. So the request, which writes
 // nothing, is hedged. Its copies wait too, so there are only enough to get past a minority of silent members.

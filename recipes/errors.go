@@ -24,8 +24,8 @@ var (
 	ErrSessionClosed = errors.New("recipes: session closed")
 	// ErrSessionExpired is the reason if no keepalive was acknowledged in time, by the local clock.
 	ErrSessionExpired = errors.New("recipes: session expired")
-	// ErrLeaseGone is the reason if the store has no lease of the session. ResumeSession returns it for
-	// an unknown lease.
+	// ErrLeaseGone is the reason if the store has no lease of the session. ResumeHold returns it for
+	// a lease that has expired.
 	ErrLeaseGone = errors.New("recipes: session lease is gone")
 	// ErrKeyDeleted is the reason if the key in the store is gone although the session lives. It is also the error of
 	// continuing an attempt that was given up, and of Session.AskToRelease and Break if the place is gone.
@@ -63,9 +63,42 @@ var (
 	ErrCannotAsk = errors.New("recipes: the holder uses etcd's lock package, which ignores requests to release")
 	// ErrLatchCount is the error of Latch.Set if the latch has another count.
 	ErrLatchCount = errors.New("recipes: latch has another count")
+	// ErrInDoubt is the error of Queue.Put when it is unknown whether the item was put: the reply was lost, and the store has
+	// compacted its history since. If the item was put, a consumer has finished with it, or with the first item of its commit.
+	ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
+	// ErrNotQueue means that the path of a queue is in use for something else.
+	ErrNotQueue = errors.New("recipes: not a queue")
+	// ErrNotSaved is the error of ResumeHold for anything but what Hold.Save returned.
+	ErrNotSaved = errors.New("recipes: not a saved hold")
+	// ErrWrongToken is the error of a token that does not fit: it is not of a lock, a semaphore or an election, or not of
+	// the given name.
+	ErrWrongToken = errors.New("recipes: no token of that")
 )
 
-// LostError says that ownership, or the position in the queue, was lost, not given up.
+// Errors of RunOnce and of jobs.
+var (
+	// ErrRanInFuture is the error of Mutex.RunOnce if the last run is recorded for a time that is more than an hour in the
+	// future: this host's clock is slow, or a host whose clock was fast has run the job. In the second case, correct the
+	// record with Hold.SetLastRun.
+	ErrRanInFuture = errors.New("recipes: the last run is recorded for a time in the future")
+	// ErrInterrupted is in the error of RunOnce if the job's context ended before the job returned. The run is not recorded.
+	ErrInterrupted = errors.New("interrupted")
+	// ErrScheduleDiffers is a warning, see SessionOptions.Warn: the job's last run had another schedule or time zone.
+	ErrScheduleDiffers = errors.New("recipes: the hosts of a job have different schedules")
+	// ErrCancelled is why the context of a run ends after `coordctl jobs cancel`. The error of that run has both it and ErrInterrupted.
+	ErrCancelled = errors.New("the run was cancelled")
+	// ErrSuperseded is the error of JobStart.Lock if a start for a later due time has taken over the wait.
+	ErrSuperseded = errors.New("recipes: a start for a later due time waits for the job")
+	// ErrNoJob is the error for a name under which no job has run or is expected.
+	ErrNoJob = errors.New("recipes: no such job")
+	// ErrUnstarted is a cause with which a caller ends the context of a run that it does not begin, because this host lacks
+	// something that the job needs. The due time stays open, and the job counts as failed until a host begins it.
+	ErrUnstarted = errors.New("the job has not started")
+	// ErrPostponed is like ErrUnstarted, for a host that would soon interrupt the job. It is no failure.
+	ErrPostponed = errors.New("the host is about to reboot or update")
+)
+
+// LostError is for finding out why ownership, or the position in the queue, was lost. To test for any loss, use ErrLost.
 type LostError struct {
 	What string // kind and path, as "lock /coordd/locks/a"; for a session, its lease in hexadecimal
 	Err  error  // why: ErrSessionClosed, ErrSessionExpired, ErrLeaseGone, ErrEpochChanged or ErrKeyDeleted

@@ -77,7 +77,8 @@ func (o *ownership) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Hold is one acquisition of a lock. It is safe for concurrent use.
+// Hold is for working under a lock: it is one acquisition, from its grant to its release. Stop the work when its Context ends,
+// put its Guard into transactions in the same store, and send its Token to resources outside. It is safe for concurrent use.
 type Hold struct {
 	ownership
 	mode    fence.Mode
@@ -145,7 +146,7 @@ func (h *Hold) slotToken(slot string) fence.Token {
 	return token
 }
 
-// Header is the header of the reply that granted ownership. Do not modify it.
+// Header is for coordd's own programs. It is the header of the reply that granted ownership. Do not modify it.
 func (h *Hold) Header() *pb.ResponseHeader { return h.header }
 
 // end ends the hold but keeps its keys, for another hold to take over. If the hold had already ended, the error says

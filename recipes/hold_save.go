@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -14,9 +13,6 @@ import (
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
-
-// ErrNotSaved is the error of ResumeHold for anything but what Hold.Save returned.
-var ErrNotSaved = errors.New("recipes: not a saved hold")
 
 // savedHold is what Hold.Save writes, as JSON in base64.
 type savedHold struct {

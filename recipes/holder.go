@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
-// Holder describes a holder or waiter to operators. The package itself uses Weight, Slots, Item and BothLayouts.
+// Holder is for showing people who holds or waits. It is part of a [Place], and what [Hold.Asker] returns.
 type Holder struct {
 	Host     string    `json:"host"`
 	PID      int       `json:"pid"`

@@ -16,9 +16,6 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// ErrCancelled is why the context of a run ends after `coordctl jobs cancel`. The error of that run has both it and ErrInterrupted.
-var ErrCancelled = errors.New("the run was cancelled")
-
 // runCancellably calls f with a context that also ends with the hold, and when its due time is cancelled. result is the error of
 // f. interrupted is not nil if the context has ended before f.
 func (h *Hold) runCancellably(ctx context.Context, due time.Time, f func(context.Context) error) (result, interrupted error) {
@@ -62,7 +59,9 @@ func (e *entry) awaitCancellation(ctx context.Context, due time.Time) bool {
 // manualTimeout limits how long each access to the record delays a run by hand.
 const manualTimeout = 5 * time.Second
 
-// RunManually calls f. If the hold is the exclusive lock of a job, ListJobs shows that as a run by hand, and a success ends
+// RunManually is for coordd's own programs. It calls f.
+//
+// If the hold is the exclusive lock of a job, ListJobs shows that as a run by hand, and a success ends
 // Job.Failed. Such a run settles no due time, and nobody repeats it. So f also runs if the store does not take the record, which
 // is only a warning: see SessionOptions.Warn. The errors of an interrupted run are those of RunOnce.
 func (h *Hold) RunManually(ctx context.Context, f func(context.Context) error) error {

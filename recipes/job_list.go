@@ -3,7 +3,6 @@ package recipes
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -15,10 +14,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/scan"
 )
 
-// ErrNoJob is the error for a name under which no job has run or is expected.
-var ErrNoJob = errors.New("recipes: no such job")
-
-// Job is a lock under which RunOnce or RunScheduled has run something, or one that ExpectJob has named.
+// Job is for monitoring the runs of [RunOnce] and [JobStart]. [ListJobs] and [ReadJob] return it.
 type Job struct {
 	Name     string `json:"name"`
 	Path     string `json:"-"`                  // what its keys begin with, without the slash
@@ -124,7 +120,7 @@ func jobOf(stored *jobrecord.Stored) Job {
 	return job
 }
 
-// RunResult says how a run of a job has ended.
+// RunResult is for telling how a [JobRun] has ended.
 type RunResult string
 
 // The values of RunResult. After a run that is interrupted, lost, unstarted or postponed, the next caller runs the job again.
@@ -141,15 +137,7 @@ const (
 	RunPostponed   RunResult = jobrecord.Postponed   // see ErrPostponed
 )
 
-// A caller that does not begin the work of a run ends the run's context with one of these causes. The due time stays open.
-var (
-	// ErrUnstarted says that this host lacks something that the job needs. The job counts as failed until a host begins it.
-	ErrUnstarted = errors.New("the job has not started")
-	// ErrPostponed says that this host would soon interrupt the job.
-	ErrPostponed = errors.New("the host is about to reboot or update")
-)
-
-// JobRun is one run of a job. Fields that are not known are zero.
+// JobRun is for showing one run of a [Job]. Fields that are not known are zero.
 type JobRun struct {
 	Due    time.Time `json:"due"`
 	Host   string    `json:"host,omitempty"`

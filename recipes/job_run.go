@@ -18,20 +18,13 @@ import (
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
+// A run is recorded when it has finished, and the store may be full by then. So a run writes its time before it begins,
+// together with a key that says that it is unfinished. If there is no space for that, the job does not begin. At the end
+// the time moves to keys.Ran. If there is no space for that, the deletion of keys.Unfinished alone records the run.
+
 // maxAhead is how far the time of the last run may be in the future of this host. Clocks differ, and a program may run a
 // job a little early.
 const maxAhead = time.Hour
-
-// ErrRanInFuture is the error of Mutex.RunOnce if the last run is recorded for a time that is more than an hour in the
-// future: this host's clock is slow, or a host whose clock was fast has run the job. In the second case, correct the
-// record with Hold.SetLastRun.
-var ErrRanInFuture = errors.New("recipes: the last run is recorded for a time in the future")
-
-// ErrInterrupted is in the error of RunOnce if the job's context ended before the job returned. The run is not recorded.
-var ErrInterrupted = errors.New("interrupted")
-
-// ErrScheduleDiffers is a warning, see SessionOptions.Warn: the job's last run had another schedule or time zone.
-var ErrScheduleDiffers = errors.New("recipes: the hosts of a job have different schedules")
 
 var errNoRunOnce = errors.New("recipes: RunOnce needs an exclusive lock that is not in etcd's layout")
 

@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -15,11 +14,8 @@ import (
 	"github.com/coordd/coordd/recipes/schedule"
 )
 
-// ErrSuperseded is the error of JobStart.Lock if a start for a later due time has taken over the wait.
-var ErrSuperseded = errors.New("recipes: a start for a later due time waits for the job")
-
-// JobStart is one start of a scheduled job, as by cron or a timer. Call Lock, and then Run. However long a run hangs, starts
-// neither pile up behind it, nor run the missed due times one after the other.
+// JobStart is for a job with a schedule, so that a missed run raises an alert. Fill in one for each start, as by cron, and call
+// Lock, and then Run. However long a run hangs, starts neither pile up behind it, nor run the missed due times one after the other.
 type JobStart struct {
 	Schedule *schedule.Schedule
 	Delay    time.Duration // by which the job's starts may be late on purpose
@@ -104,7 +100,9 @@ func (s JobStart) Run(ctx context.Context, h *Hold, f func(context.Context, time
 	return request.Due, ran, err
 }
 
-// Announce stores the schedule without a run. A new or changed schedule counts from its first due time after the start, but a
+// Announce is for coordd's own programs. It stores the schedule without a run.
+//
+// A new or changed schedule counts from its first due time after the start, but a
 // job that has missed a time, or must repeat a run, stays due. While the job runs, the schedule of that run stays. Announce also
 // takes back a refusal of this host.
 func (s JobStart) Announce(ctx context.Context, session *Session, name string) error {

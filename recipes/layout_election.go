@@ -49,7 +49,7 @@ func (e *Election) checkPermission(ctx context.Context) error {
 	})
 }
 
-// EtcdKey returns the leader's key in etcd's layout, or "" if it has none.
+// EtcdKey is for coordd's own programs. It returns the leader's key in etcd's layout, or "" if it has none.
 func (l *Leadership) EtcdKey() string {
 	switch {
 	case l.mirror != nil:

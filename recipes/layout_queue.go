@@ -12,7 +12,7 @@ import (
 )
 
 // etcd's lock library, its lock service and etcdctl lock queue with the keys <name>/<lease in hexadecimal>. A lock with
-// MutexOptions.BothLayouts has an entry in that queue and one in the queue of recipes. One transaction puts both keys, so
+// MutexOptions.BothLayouts has an entry in that queue and one in our own queue. One transaction puts both keys, so
 // they have the same create revision. Both queues therefore have the same order, and no two entries can wait for each other.
 
 // etcdQueue is what a lock waits for in etcd's queue and, for an entry with a mirror, in our own queue too.
@@ -38,7 +38,7 @@ func (l etcdQueue) reads(e *entry) []clientv3.Op {
 	return l.page(e, older, older, places.FirstEtcdPage)
 }
 
-// page reads the newest keys of etcd's queue up to the create revision from, and the newest key of recipes' queue up to
+// page reads the newest keys of etcd's queue up to the create revision from, and the newest key of our own queue up to
 // older; 0 means all.
 func (l etcdQueue) page(e *entry, from, older, limit int64) []clientv3.Op {
 	ops := []clientv3.Op{clientv3.OpGet(l.Path, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(limit),

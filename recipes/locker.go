@@ -16,11 +16,12 @@ import (
 	"github.com/coordd/coordd/recipes/internal/jobrecord"
 )
 
-// Locker has the options of [WithLock], [WithSemaphore], [Lead], [RunOnce] and [Share]. Those functions are the methods of
-// the zero Locker. A Locker holds no state, is comparable, and is safe for concurrent use.
+// Locker is for giving options to [WithLock], [WithSemaphore], [Lead], [RunOnce] and [Share]. Those functions are the methods
+// of the zero Locker. A Locker holds no state, is comparable, and is safe for concurrent use.
 //
 // Calls with the same client, TTL and grace period share sessions and queue together inside the process, whatever their
-// other options. Only Share has a session of its own.
+// other options. One of them at a time waits in the store, and one refused try answers all that are due. Only Share has a
+// session of its own.
 type Locker struct {
 	// Try makes a call return ErrLocked instead of waiting for other holders. If the store does not answer within three
 	// seconds, the error is one for which IsOutage is true.
@@ -46,10 +47,13 @@ type Locker struct {
 	// A grace period does not help a process that is paused, or whose lock an operator breaks.
 	GracePeriod time.Duration
 	// RetryFailedShards keeps Share running when its function returns an error or panics. The worker keeps the shard's
-	// lock, logs the shard and the cause, sends Notify an Event with the state Retrying, and calls the function again. The
-	// pause between two attempts grows from 0.2 to 30 seconds, and ends early if the shard moves or Share ends. The context
-	// of each attempt ends when the function returns. A function that returns nil early still ends Share. The other
-	// methods ignore this option.
+	// lock, logs the shard and the cause, sends Notify an Event with the state Retrying, and calls the function again. So the
+	// shard does not bounce between workers, and its token stays the same.
+	//
+	// The pause before a retry doubles from 0.2 up to 30 seconds, and starts over after a call that has run for longer than 10
+	// seconds. It ends early if the shard moves or Share ends. The context of each call ends when the function returns. A function
+	// that returns nil early still ends Share, and a panic in another goroutine still ends the process. The other methods ignore
+	// this option.
 	RetryFailedShards bool
 	// NoEtcdKey makes WithLock, RunOnce and Lead leave out their key below <name>/. They then do not exclude the locks and
 	// leaders of etcd's library and etcdctl, and do not read the keys below <name>/.

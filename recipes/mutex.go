@@ -7,16 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
-// DefaultLockPrefix is the default of MutexOptions.Prefix.
-const DefaultLockPrefix = reserved.Locks
-
-// MutexOptions are the options of a Mutex or an RWMutex; a zero field means its default.
+// MutexOptions is for changing the defaults of NewMutex and NewRWMutex; a zero field means its default.
 type MutexOptions struct {
 	// Prefix is where the lock's keys live, by default DefaultLockPrefix. It does not end in a slash, has at most
 	// MaxPrefixBytes, and must not lie below a lock of another prefix.
@@ -25,7 +21,7 @@ type MutexOptions struct {
 	Reason string
 	// Attempt names the acquisition, 32 lower-case hexadecimal digits; by default each acquisition has a random name.
 	// With a name, Lock continues an acquisition that began under this name with the same lease, even in another
-	// process: see ResumeSession. After it was given up, the name cannot be used again: the error is ErrKeyDeleted. One
+	// process: see Session.Detach. After it was given up, the name cannot be used again: the error is ErrKeyDeleted. One
 	// name is one acquisition, so two concurrent Locks with the same name do not exclude each other.
 	Attempt string
 	// NoEtcdKey leaves out the second key below <name>/, which a Mutex with the default prefix has if its user may write
@@ -39,13 +35,12 @@ type MutexOptions struct {
 	// BothLayouts insists on a second key in the other layout, so that the lock excludes all that use its name in either.
 	// A user who may not write that key gets an error. An RWMutex has a second key only with this option.
 	BothLayouts bool
-	// EndsWithEtcdKey makes a lock in both layouts end when its key below <name>/ is deleted, as with EtcdLayout. It is for
-	// a server whose Attempt may be continued by a server that knows no other rule.
+	// EndsWithEtcdKey is for coordd's own programs. It makes a lock in both layouts end when its key below <name>/ is deleted,
+	// as with EtcdLayout, for an Attempt that may be continued by a server that knows no other rule.
 	EndsWithEtcdKey bool
 }
 
-// Defaults fills the zero fields.
-func (o *MutexOptions) Defaults() {
+func (o *MutexOptions) setDefaults() {
 	if o.Prefix == "" && !o.EtcdLayout {
 		o.Prefix = DefaultLockPrefix
 	}
@@ -65,9 +60,11 @@ func (o *MutexOptions) Validate() error {
 	return validateOptions(o.Prefix, o.Reason, o.Attempt)
 }
 
-// Mutex names a fenced, first-come-first-served lock. It holds no state: Lock returns the acquisition, and two Locks of
-// one Mutex, or of two Mutexes of one session, exclude each other. It also excludes an RWMutex of the same name. It is
-// safe for concurrent use.
+// Mutex is for work that one program at a time may do, if [WithLock] is not enough: for example to lock and unlock in different
+// places, or to hold several locks with one session. It is fenced, first come, first served, and not reentrant.
+//
+// It holds no state: Lock returns the acquisition, and two Locks of one Mutex, or of two Mutexes of one session, exclude each
+// other. It also excludes an RWMutex of the same name.
 //
 // If its user may read and write the keys below <name>/, it has a second key there, and so also excludes etcd's lock
 // library and etcdctl lock. It does not wait for plain data below <name>/, but it reads their keys. It outlives the
@@ -92,16 +89,19 @@ type lock struct {
 
 // newLock returns a lock that follows the rule byDefault, unless its options name a layout or a prefix.
 func newLock(s *Session, name string, o *MutexOptions, byDefault mirrorRule) lock {
-	options := withDefaults(o)
+	options := valueOf(o)
+	options.setDefaults()
 	l := lock{acquirable: acquirable{newObject(s, lockKind, options.Prefix, name, options.Reason, options.Validate()), options.Attempt}}
 	l.chooseLayout(name, &options, byDefault)
 	return l
 }
 
-// Lock waits for the lock, of an RWMutex for writing, until ctx ends. Without contention it takes one commit. It retries
-// transient failures and survives the loss of members and leaders for as long as the session does. When ctx ends, Lock
-// leaves the queue: at once if the store answers, else as soon as it does. The error is a *LostError when the session
-// ended or somebody deleted the key in the queue.
+// Lock waits for the lock, of an RWMutex for writing. ctx limits only the wait: the hold lasts until you call [Hold.Unlock], or
+// until its own context ends. Without contention, Lock takes one commit.
+//
+// It survives the loss of members and leaders for as long as the session does. When ctx ends, Lock leaves the queue: at once if
+// the store answers, else as soon as it does. The error is a *LostError if the session has ended, or somebody has deleted the
+// key in the queue.
 func (l *lock) Lock(ctx context.Context) (*Hold, error) {
 	return l.acquire(ctx, fence.Exclusive, mayWait)
 }
@@ -116,6 +116,8 @@ func (l *lock) TryLock(ctx context.Context) (*Hold, error) {
 // f has returned, never before, even if ownership was lost meanwhile. The error joins the error of f with the loss of
 // ownership or an unconfirmed release. A nil error from f does not prove that f held the lock to its end: check Do's
 // error.
+//
+// Do tries to release until the session ends, but only for ten more seconds once ctx has ended.
 func (l *lock) Do(ctx context.Context, f func(context.Context, fence.Token) error) error {
 	return do(ctx, l.Lock, passToken(f))
 }

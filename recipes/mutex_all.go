@@ -15,12 +15,14 @@ import (
 	"github.com/coordd/coordd/recipes/internal/contexts"
 )
 
-// Holds are several locks that are held together.
+// Holds is for checking and releasing the locks of [LockAll] together.
 type Holds []*Hold
 
 // LockAll locks several mutexes, which may be in several clusters, always in the order of their paths. So concurrent
 // calls cannot deadlock if they name each lock in the same layout. If one cannot be locked, LockAll unlocks those before
 // it. The error is ErrAlreadyHeld if two of them are one lock. LockAll takes one commit for each mutex.
+//
+// Take no further lock while you hold these, or a deadlock is possible again.
 func LockAll(ctx context.Context, mutexes ...*Mutex) (Holds, error) {
 	sorted := slices.Clone(mutexes)
 	slices.SortFunc(sorted, func(a, b *Mutex) int {

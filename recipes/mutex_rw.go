@@ -15,9 +15,10 @@ import (
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// RWMutex names a fenced lock that one writer or any number of readers hold. It is first come, first served: a reader
-// waits for a writer that waited before it. It holds no state, excludes a Mutex of the same name, and is safe for
-// concurrent use.
+// RWMutex is for data that many programs may read at a time, while only one may write. It is first come, first served: a reader
+// waits for a writer that came before it, so writers do not starve. It holds no state, and excludes a Mutex of the same name.
+//
+// A read lock costs a commit. For short reads of keys, use a transaction instead.
 type RWMutex struct{ lock }
 
 // NewRWMutex names the lock, as NewMutex does. It does not support etcd's layout, and has a key below <name>/ only with

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Event tells SessionOptions.Notify or Locker.Notify the new state of an acquisition.
+// Event is for logs and metrics: it tells SessionOptions.Notify or Locker.Notify the new state of an acquisition.
 //
 // An acquisition is Waiting if it has to wait. If it is granted, it is Holding, and later Released or Lost. Otherwise it
 // ends as Busy, TimedOut, Unavailable or Failed, or as Released if its caller cancels the wait or closes the session.

@@ -13,14 +13,6 @@ import (
 	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
-// Limits of names, prefixes, reasons and values.
-const (
-	MaxNameBytes   = keys.MaxNameBytes // 1,024
-	MaxPrefixBytes = 256
-	MaxReasonBytes = 1024
-	MaxValueBytes  = 1 << 20 // for a leader's value and a queue's item; by default a store accepts requests of 1.5 MiB
-)
-
 // object is the common part of all recipes: something with a name.
 type object struct {
 	session *Session
@@ -130,16 +122,11 @@ func checkValue(s *Session, value string) error {
 	return nil
 }
 
-// withDefaults returns a copy of the options in which the zero fields are filled. nil means no options.
-func withDefaults[O any, P interface {
-	*O
-	Defaults()
-}](o P) O {
-	var options O
+// valueOf returns a copy of some options. nil means the zero options.
+func valueOf[O any](o *O) (options O) {
 	if o != nil {
 		options = *o
 	}
-	P(&options).Defaults()
 	return options
 }
 
@@ -158,7 +145,7 @@ func (p *acquirable) entryIn(dir, attempt, value string) *entry {
 	return e
 }
 
-// Kind is a kind of recipe, such as "lock", with the prefix of its keys.
+// Kind is for coordd's own programs. It is a kind of recipe, such as "lock", with the prefix of its keys.
 type Kind struct{ Name, Prefix string }
 
 // The names of the kinds that have holders and waiters.

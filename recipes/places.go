@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/slotset"
 )
 
-// State is the state of an attempt.
+// State is for telling the phases of an acquisition apart, in a [Place] or an [Event].
 type State string
 
 // The states of a Place.
@@ -28,8 +28,8 @@ const (
 	Unknown State = places.Unknown
 )
 
-// Place is a contender, as others see it: a holder of a lock, a semaphore, a leadership or a queue's item, or a waiter
-// for it.
+// Place is for finding out who holds or waits, as with [Mutex.Places], and for passing one of them to [Session.AskToRelease] or
+// [Session.Break]. It is the entry of an acquisition, as other clients see it.
 type Place struct {
 	Key      string           `json:"key"`
 	Revision int64            `json:"revision"` // create revision of Key; 0 if Key is gone

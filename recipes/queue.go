@@ -13,17 +13,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// DefaultQueuePrefix is the default of QueueOptions.Prefix.
-const DefaultQueuePrefix = reserved.Queues
-
-// QueueOptions are a queue's options; a zero field means its default.
+// QueueOptions is for changing the defaults of NewQueue; a zero field means its default.
 type QueueOptions struct {
 	// Prefix is where the queue's keys live, by default DefaultQueuePrefix; see MutexOptions.Prefix.
 	Prefix string
@@ -42,14 +38,10 @@ type QueueOptions struct {
 	FailedTo string
 }
 
-// MaxRetryDelay bounds QueueOptions.RetryDelay.
-const MaxRetryDelay = 30 * 24 * time.Hour
+func (o *QueueOptions) setDefaults() { o.Prefix = cmp.Or(o.Prefix, DefaultQueuePrefix) }
 
-// Defaults fills the zero fields.
-func (o *QueueOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultQueuePrefix) }
-
-// Validate names the first field that is out of range.
-func (o *QueueOptions) Validate() error {
+// validate names the first field that is out of range.
+func (o *QueueOptions) validate() error {
 	switch {
 	case o.RetryDelay < 0 || o.RetryDelay > MaxRetryDelay:
 		return fmt.Errorf("recipes: retry delay %v is not within 0 to %v", human.Duration(o.RetryDelay), human.Duration(MaxRetryDelay))
@@ -61,10 +53,12 @@ func (o *QueueOptions) Validate() error {
 	return validateOptions(o.Prefix, o.Reason, "")
 }
 
-// Queue names a first-in, first-out queue of items. An item is claimed by one consumer at a time, and is removed when
-// that consumer acknowledges it. If the consumer dies, the item is delivered again before all younger ones. If the
-// consumer gives the item back, it goes to the end of the queue. So each item is processed at least once, and its token
-// exposes a consumer that was superseded. A Queue holds no state and is safe for concurrent use.
+// Queue is for handing work items to several consumers, first in, first out. An item costs three or four commits, so use it for
+// hundreds of jobs, and not as a message broker. A Queue holds no state.
+//
+// One consumer at a time claims an item, and removes it by acknowledging it. If the consumer dies, the item is delivered again
+// after its TTL, before all younger ones. If the consumer gives the item back, it goes to the end of the queue. So each item is
+// processed at least once, and its token exposes a consumer that was superseded.
 type Queue struct {
 	acquirable
 	retryDelay time.Duration
@@ -74,8 +68,9 @@ type Queue struct {
 
 // NewQueue returns the queue with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewQueue(s *Session, name string, o *QueueOptions) *Queue {
-	options := withDefaults(o)
-	named := newObject(s, queueKind, options.Prefix, name, options.Reason, options.Validate())
+	options := valueOf(o)
+	options.setDefaults()
+	named := newObject(s, queueKind, options.Prefix, name, options.Reason, options.validate())
 	q := &Queue{acquirable: acquirable{object: named}, retryDelay: options.RetryDelay, maxClaims: options.MaxClaims}
 	if q.maxClaims > 0 {
 		q.failedTo = NewQueue(s, options.FailedTo, &QueueOptions{Prefix: options.Prefix})
@@ -86,9 +81,6 @@ func NewQueue(s *Session, name string, o *QueueOptions) *Queue {
 	}
 	return q
 }
-
-// ErrNotQueue means that the path of a queue is in use for something else.
-var ErrNotQueue = errors.New("recipes: not a queue")
 
 // Len counts the items that are not acknowledged.
 func (q *Queue) Len(ctx context.Context) (items int64, err error) {

@@ -17,7 +17,8 @@ import (
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Delivery is an item that a consumer has claimed. It is safe for concurrent use.
+// Delivery is for working on an item that [Queue.Claim] has returned. End it with Ack, or give the item back with Unlock.
+// It is safe for concurrent use.
 type Delivery struct {
 	*Hold
 	queue *Queue

@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -16,13 +15,11 @@ import (
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// ErrInDoubt is the error of Queue.Put when it is unknown whether the item was put: the reply was lost, and the store has
-// compacted its history since. If the item was put, a consumer has finished with it, or with the first item of its commit.
-var ErrInDoubt = errors.New("recipes: it is not known whether the item was put")
-
-// Put appends an item of at most MaxValueBytes, with one read and one commit, and returns its name in the queue. Calls
-// with the same client queue inside the process, and share commits. Put retries transient failures until ctx ends, and
-// puts the item only once. After ErrInDoubt, and when ctx ends, the item may have been put.
+// Put appends an item of at most MaxValueBytes, with one read and one commit, and returns its name in the queue. It retries
+// transient failures until ctx ends, and puts the item only once. After ErrInDoubt, and when ctx ends, the item may have been put.
+//
+// Calls with the same client queue inside the process, and up to 50 of them share one commit. Separate processes race for the
+// end of the queue, and back off when they lose.
 func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) {
 	call := &putCall{newItem: newItem{name: keys.NewAttempt(), value: string(value)}}
 	if err := checkValue(q.session, call.value); err != nil {

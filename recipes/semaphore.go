@@ -15,20 +15,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
-	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/slotset"
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Bounds and defaults of SemaphoreOptions.
-const (
-	DefaultSemaphorePrefix = reserved.Semaphores
-	MaxLimit               = keys.MaxLimit // 1 << 30
-)
-
-// SemaphoreOptions are a semaphore's options; a zero field means its default.
+// SemaphoreOptions is for changing the defaults of NewSemaphore; a zero field means its default.
 type SemaphoreOptions struct {
 	// Prefix is where the semaphore's keys live, by default DefaultSemaphorePrefix; see MutexOptions.Prefix.
 	Prefix string
@@ -42,29 +35,29 @@ type SemaphoreOptions struct {
 	Limit int64
 }
 
-// Defaults fills the zero fields.
-func (o *SemaphoreOptions) Defaults() { o.Prefix = cmp.Or(o.Prefix, DefaultSemaphorePrefix) }
+func (o *SemaphoreOptions) setDefaults() { o.Prefix = cmp.Or(o.Prefix, DefaultSemaphorePrefix) }
 
-// Validate names the first field that is out of range.
-func (o *SemaphoreOptions) Validate() error {
+// validate names the first field that is out of range.
+func (o *SemaphoreOptions) validate() error {
 	if o.Limit < 0 || o.Limit > MaxLimit {
 		return fmt.Errorf("recipes: semaphore limit %d is not within 1 to %d", o.Limit, MaxLimit)
 	}
 	return validateOptions(o.Prefix, o.Reason, o.Attempt)
 }
 
-// Semaphore names a fenced, weighted, first-come-first-served semaphore. Its limit is in the store and can be changed
-// at any time. The weight in use is the sum over the present holders, so a holder that crashes leaks nothing. A
-// Semaphore holds no state and is safe for concurrent use.
+// Semaphore is for sharing a capacity, if [WithSemaphore] is not enough: its holders have weights, and its limit is in the store
+// and can be changed at any time. It is fenced, and first come, first served, so a small request does not overtake a large one.
+// The slots of a holder that crashes are free after its TTL. A Semaphore holds no state.
 //
 // The limit is a number of slots. A holder of weight w has w slots, the lowest that were free. Holders of different
-// slots are all legitimate, so resources compare tokens by slot: each slot has at most one valid holder.
+// slots are all legitimate, so resources compare tokens by slot: see [Hold.Tokens].
 type Semaphore struct{ acquirable }
 
 // NewSemaphore returns the semaphore with this name; nil options mean defaults. See NewMutex for names and errors.
 func NewSemaphore(s *Session, name string, o *SemaphoreOptions) *Semaphore {
-	options := withDefaults(o)
-	named := newObject(s, semaphoreKind, options.Prefix, name, options.Reason, options.Validate())
+	options := valueOf(o)
+	options.setDefaults()
+	named := newObject(s, semaphoreKind, options.Prefix, name, options.Reason, options.validate())
 	named.limit = options.Limit
 	return &Semaphore{acquirable{named, options.Attempt}}
 }

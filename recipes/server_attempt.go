@@ -15,12 +15,11 @@ import (
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Attempt is an acquisition that is known only by its name, as in MutexOptions.Attempt. Other processes may continue it
-// at the same time: see BorrowSession. Once it has ended, it cannot begin again while its lease lives. It is safe for
-// concurrent use.
+// Attempt is for coordd's own programs. It ends an acquisition that is known only by its ID, as in MutexOptions.Attempt. Other
+// processes may continue that at the same time: see [BorrowSession]. Once it has ended, it cannot begin again while its lease lives.
 type Attempt struct{ of acquirable }
 
-// NewAttempt returns the attempt with this id for a lock, a semaphore or an election of Kinds. Its calls return the error
+// NewAttempt returns the attempt with this id for a lock, a semaphore or an election. Its calls return the error
 // of an invalid argument.
 func NewAttempt(s *Session, kind Kind, name, id string) *Attempt {
 	invalid := validateOptions(kind.Prefix, "", id)

@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -17,7 +16,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Standing is the status of a token: whether the store still honors it.
+// Standing is for coordd's own programs. It is the status of a token: whether the store still honors it.
 type Standing int
 
 // The values of Standing.
@@ -28,12 +27,8 @@ const (
 	OtherEpoch                   // the store's revisions went back since, for example by a restore of a backup
 )
 
-// ErrWrongToken is the error of a token that does not fit: it is not of a lock, a semaphore or an election, or not of
-// the given name.
-var ErrWrongToken = errors.New("recipes: no token of that")
-
-// RemoteHold is an acquisition that is known only by its token. It is for a resource that receives the token, and for a
-// program that acts for the holder. It is safe for concurrent use.
+// RemoteHold is for coordd's own programs; a resource calls [Confirm]. It checks a hold that is known only by its token, or acts
+// for its holder. It is safe for concurrent use.
 type RemoteHold struct {
 	client *clientv3.Client
 	token  fence.Fields
@@ -276,7 +271,8 @@ func (r *RemoteHold) leadership(ctx context.Context) (*Leadership, error) {
 	return l, nil
 }
 
-// GivenUp reports whether a hold that has ended was given up on the holder's behalf, by RemoteHold.Release or a transfer.
+// GivenUp is for coordd's own programs. It reports whether a hold that has ended was
+// given up on the holder's behalf, by RemoteHold.Release or a transfer.
 func (h *Hold) GivenUp(ctx context.Context) (bool, error) {
 	e := h.entry
 	resp, err := e.session.client.Get(ctx, keys.Tombstone(e.path, e.attempt()))

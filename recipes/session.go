@@ -112,8 +112,8 @@ func (s *Session) putDelayed(key, value string) []clientv3.Op {
 }
 
 // Close ends the session and everything held with it. It waits for the session's goroutines, gives back the items of
-// interrupted consumers, and revokes the lease, unless the session is attached or borrowed. An error means that the
-// revocation was not confirmed, and the lease lasts for up to its TTL. Further calls, and calls after Detach, return the
+// interrupted consumers, and tries for up to ten seconds to revoke the lease. An error means that the revocation was
+// not confirmed, and the lease lasts for up to its TTL. Further calls, and calls after Detach, return the
 // first result.
 func (s *Session) Close() error { return s.closeWithin(context.Background()) }
 
@@ -124,7 +124,7 @@ func (s *Session) Shutdown(ctx context.Context) error {
 	return s.closeWithin(ctx)
 }
 
-// Detach ends the session in this process. The lease, with everything held, lasts until its TTL ends or ResumeSession
+// Detach ends the session in this process. The lease, with everything held, lasts until its TTL ends or ResumeHold
 // takes it over.
 func (s *Session) Detach() { s.close.Do(s.stop) }
 

@@ -76,7 +76,8 @@ func prepareSession(client *clientv3.Client, o *SessionOptions, now func() time.
 	if client == nil {
 		return nil, errNoClient
 	}
-	options := withDefaults(o)
+	options := valueOf(o)
+	options.Defaults()
 	if err := options.Validate(); err != nil {
 		return nil, err
 	}

@@ -27,7 +27,7 @@ const (
 	maxMargin  = 0.6 // bounds MaxDrift and GracePeriod together; renewals need the rest
 )
 
-// SessionOptions are a session's options; a zero field means its default.
+// SessionOptions is for changing the defaults of NewSession; a zero field means its default.
 type SessionOptions struct {
 	// TTLSeconds is the lease's time to live, 1 to MaxTTLSeconds, by default DefaultTTLSeconds. The store may grant
 	// more: etcd raises it to one and a half election timeouts. A crashed holder keeps the lock for this time.
@@ -56,8 +56,7 @@ type SessionOptions struct {
 	// or two for a semaphore. It also hears why a session has expired, if the store has refused its user. Several goroutines
 	// may call it at a time. It must not close the session.
 	Warn func(error)
-	// Leases sends the lease requests, by default over the client's connection. It is for programs whose client has no
-	// connection, such as coordd itself.
+	// Leases is for coordd's own programs, whose client may have no connection. It sends the lease requests.
 	Leases pb.LeaseClient
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// SessionProvider has a session that comes back after an outage: it opens one on demand, and another one after each
-// loss. It is for code that a framework calls, and that therefore cannot be the function of Run. It is safe for
+// SessionProvider is for code that a framework calls, such as a request handler, which cannot be the function of [Run]. It
+// opens a session on demand, and another one after each loss. It is safe for
 // concurrent use.
 //
 // What a lost session held stays lost. So ask for the session before each acquisition, and keep neither it nor a Mutex.
@@ -31,7 +31,8 @@ type SessionProvider struct {
 // NewSessionProvider returns a provider of sessions with these options; nil options mean defaults. It sends no request,
 // so a program can start while the store is away. Session returns the error of an invalid option.
 func NewSessionProvider(client *clientv3.Client, o *SessionOptions) *SessionProvider {
-	p := &SessionProvider{client: client, options: withDefaults(o), turn: make(chan struct{}, 1)}
+	p := &SessionProvider{client: client, options: valueOf(o), turn: make(chan struct{}, 1)}
+	p.options.Defaults()
 	p.ctx, p.cancel = context.WithCancelCause(context.Background())
 	return p
 }

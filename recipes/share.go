@@ -61,8 +61,9 @@ import (
 const maxShards = 1024
 
 // Share makes the caller one of the workers that share the shards 0 to shards-1 of a name, until ctx ends. There are 1 to
-// 1,024 shards. The numbers of shards that the workers get differ by at most one. When workers come or go, only as many
-// shards move as that takes.
+// 1,024 shards. The numbers of shards that the workers get differ by at most one. When workers come or go, the others
+// wait 0.6 seconds for further changes, and then move as few shards as possible. A worker gives a shard up only when its next
+// owner waits for it. If that owner does not ask for a free shard during one TTL, any other worker takes it meanwhile.
 //
 // Share calls f on a goroutine of its own for each shard that the caller gets. Shard 7 of "mail" is the lock "mail/7", and f
 // holds it as with [WithLock]. The context of f ends with ctx, when the lock is lost, and when another worker is to get the
@@ -70,7 +71,10 @@ const maxShards = 1024
 // call of Share, f never runs twice at a time for the same shard. If f has not returned one TTL after its lock was lost,
 // Share logs an error, and leaves that shard to the other workers until f returns.
 //
-// Share continues through outages of the store and lost sessions. When ctx ends, it waits for each f, releases all
+// Each call has one session for all its shards. If that is lost, as in an outage, Share ends the context of each f, waits up to
+// one TTL for them, and joins again as a new worker.
+//
+// When ctx ends, Share waits for each f, releases all
 // shards, and returns the error of ctx. Closing the client ends it too, but the shards then stay locked for one TTL. Share
 // also ends if f returns while its context is alive and it has its lock, and then returns the result of f, even nil. If f
 // panics, Share ends too, and then panics with the same value. In both cases the log names the shard. Set

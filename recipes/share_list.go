@@ -15,7 +15,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// ShareState says which workers own the shards of a name, at one revision.
+// ShareState is for monitoring [Share]: [ReadShare] reports in it which workers own the shards of a name, at one revision.
 type ShareState struct {
 	Name    string        `json:"name"`
 	Shards  int           `json:"shards"`  // the number of shards; 0 if no worker shares the name
@@ -25,7 +25,7 @@ type ShareState struct {
 	Unowned []int `json:"unowned"`
 }
 
-// WorkerShare is a worker of [Share], as others see it.
+// WorkerShare is for showing one worker of a [ShareState].
 type WorkerShare struct {
 	Holder Holder `json:"holder"`
 	Shards []int  `json:"shards"` // that it holds, in ascending order

@@ -48,7 +48,7 @@ func Leader(ctx context.Context, client *clientv3.Client, name string) (string, 
 
 // RunOnce is [WithLock] for a job that every host starts. It calls f unless the job has run for the scheduled time or a
 // later one, and reports whether it did. [Mutex.RunOnce] says when a run counts. A run that the store has not
-// recorded is an error, because another host repeats it.
+// recorded is an error, because another host repeats it. Recording a run may take one second past the deadline of ctx.
 func RunOnce(
 	ctx context.Context, client *clientv3.Client, name string, scheduled time.Time, f func(context.Context, fence.Token) error,
 ) (ran bool, err error) {

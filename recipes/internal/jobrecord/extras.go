@@ -47,6 +47,7 @@ func (x Extras) With(run Extra, h History) Extras {
 	return append(Extras{run}, x[:min(len(x), maxExtraRuns-1)]...)
 }
 
+// WithoutRefusalOf returns a copy without the refusal of a host.
 func (x Extras) WithoutRefusalOf(host string) Extras {
 	return slices.DeleteFunc(slices.Clone(x), func(run Extra) bool { return run.isRefusal() && run.Host == host })
 }

@@ -48,6 +48,7 @@ func (h History) Newest() Run {
 	return h.Runs[0]
 }
 
+// IsRunning reports whether the newest run has no result yet.
 func (h History) IsRunning() bool { return h.Newest().Result == Running }
 
 // With returns the history with a newer run.

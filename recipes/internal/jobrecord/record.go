@@ -22,15 +22,16 @@ func recordKeys(path string) []string {
 	return []string{path + keys.Ran, path + keys.Begun, path + keys.Unfinished, path + keys.History, path + keys.Extra, path + keys.Cancelled}
 }
 
-// Record is the record of a job.
+// Record says for which time a job has last run, and has the keys from which that follows.
 type Record struct {
 	Path string
 	Last time.Time // for which the job has last run to its end
 
 	Ran, Begun, History          *mvccpb.KeyValue // nil if the key does not exist
-	unfinished, extra, cancelled *mvccpb.KeyValue // nil if the key does not exist
+	unfinished, extra, cancelled *mvccpb.KeyValue
 }
 
+// Exists reports whether anything is stored about the job.
 func (r Record) Exists() bool { return cmp.Or(r.Ran, r.Begun, r.History, r.extra) != nil }
 
 // ReadRecord reads the record of the job at a path.
@@ -53,6 +54,8 @@ func newRecord(path string, byKey map[string]*mvccpb.KeyValue) (Record, error) {
 		extra:      byKey[path+keys.Extra],
 		cancelled:  byKey[path+keys.Cancelled],
 	}
+
+	// In a full store, a run is recorded only by the deletion of its key Unfinished.
 	newest := r.Ran
 	if r.unfinished == nil && r.Begun.GetModRevision() >= r.Ran.GetModRevision() {
 		newest = r.Begun
@@ -71,6 +74,7 @@ func indexByKey(kvs []*mvccpb.KeyValue) map[string]*mvccpb.KeyValue {
 	return byKey
 }
 
+// TimeText returns a due time as the keys of a record have it.
 func TimeText(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
 // SettleUpTo returns the operations after which the job at a path runs only for later times than last.
@@ -81,6 +85,7 @@ func SettleUpTo(path string, last time.Time) []clientv3.Op {
 // JustBefore returns the value of keys.Ran that opens a due time again, in all releases, and keeps the earlier times settled.
 func JustBefore(due time.Time) time.Time { return due.Add(-time.Nanosecond) }
 
+// IsCancelled reports whether a due time is the last that was cancelled.
 func (r Record) IsCancelled(due time.Time) bool {
 	return string(r.cancelled.GetValue()) == TimeText(due)
 }

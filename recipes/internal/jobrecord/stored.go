@@ -40,10 +40,12 @@ func (j *Stored) KeyOfAttempt(attempt string) *mvccpb.KeyValue {
 	return j.byKey[j.Path+keys.WritersDir+attempt]
 }
 
+// PutExtras returns the put that replaces the extra runs.
 func (j *Stored) PutExtras(extras Extras) clientv3.Op {
 	return clientv3.OpPut(j.Path+keys.Extra, keys.JSON(extras))
 }
 
+// Read reads the job with this name. An unknown job has a Record that does not exist.
 func Read(ctx context.Context, kv clientv3.KV, name string) (*Stored, error) {
 	path, err := keys.Path(reserved.Locks, name)
 	if err != nil {

@@ -154,7 +154,6 @@ type barriersServer struct {
 
 func (s *barriersServer) Hold(ctx context.Context, r *coordv1.HoldBarrierRequest) (*coordv1.HoldBarrierResponse, error) {
 	options := &recipes.BarrierOptions{Reason: r.GetReason()}
-	options.Defaults()
 	if err := options.Validate(); err != nil {
 		return nil, invalid(err.Error())
 	}
