@@ -32,6 +32,8 @@
 //   - To stop everybody until one task is done: a [Barrier].
 //   - To start n programs at the same moment: a [DoubleBarrier].
 //   - Work items for several consumers: a [Queue].
+//   - To see who holds or waits, or to take a lock away: [Mutex.Places] and [Session.Break].
+//   - To monitor jobs and shards: [ListJobs] and [ReadShare].
 //   - To keep a lock while the program restarts: [Hold.Save], [Session.Detach] and [ResumeHold].
 //   - To refuse the writes of a former holder: [Hold.Guard] in this store, and package [fence] anywhere else.
 //
@@ -45,12 +47,13 @@
 //   - Its attempt is its unique ID.
 //   - Its entry is its keys in the store. They have the lease of its [Session], and so end with that.
 //   - It is a waiter while its entry is in a queue. A queue is in the order of the keys' create revisions.
-//   - The first waiter of a lock owns it. In the other recipes, a second transaction makes a waiter the owner: its grant.
+//   - Its turn comes when no older entry is left in the queue.
+//   - Its grant makes it an owner. For a lock, the turn is the grant. The other recipes write a key for it.
 //   - Its [Hold] is the ownership, as the caller has it.
-//   - Its [Place] is its entry, as other clients see it.
+//   - Its [Place] is what other clients see of it. Its [Holder] describes its program, whether that holds or still waits.
 //
 // A layout says where the keys of an entry are: in our own, below /coordd/, or in that of etcd's lock library, below <name>/.
-// If an entry is in both, the second key is its mirror. A contender is a key below <name>/ that holds or waits, unlike the data
+// An entry in both has a second key, which the code calls its mirror. A contender is a key below <name>/ that holds or waits, unlike the data
 // that programs keep there.
 //
 // # What all recipes have in common
@@ -78,6 +81,6 @@
 // # For coordd's own programs
 //
 // The lock services of coordd, coordctl and locksmith act for other clients, and need a few calls that your program does not.
-// These may change in any release: [AttachSession], [BorrowSession], [ResumeSession], [Attempt], [RemoteHold], [Layout] and
-// [InPermittedLayout], and each method or option whose comment says so.
+// These may change in any release: [AttachSession], [BorrowSession], [ResumeSession], [Attempt], [Kind], [RemoteHold],
+// [Standing], [Layout], [InPermittedLayout], and each method or option whose comment says so.
 package recipes

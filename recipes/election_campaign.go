@@ -39,7 +39,7 @@ type campaign struct {
 func (e *Election) campaignInOwnLayout(ctx context.Context, value string, how waitMode) (*Leadership, error) {
 	c := &campaign{leaders: e.leaders, who: e.holder(), takesKey: e.takesLeaderKey}
 	c.who.BothLayouts = e.mirror != nil
-	c.grantRequest = &grantRequest{acquirable: &e.acquirable, granter: c, value: value, skipsLockDelay: true}
+	c.grantRequest = &grantRequest{acquirable: &e.acquirable, granter: c, value: value, skipsLockDelay: true, acceptOffer: c.takeOffer}
 	if err := c.acquireBy(ctx, func(ctx context.Context) error { return c.win(ctx, how) }); err != nil {
 		return nil, err
 	}

@@ -151,8 +151,10 @@ func readOldestContender(ctx context.Context, read txn.Reader, path string, at i
 	return oldest, err
 }
 
-// Observe yields the current leader and then each change: another leader, another proclaimed value, or no leader. The
-// states come in the order of the store's history. Observe may omit leaders that lasted only briefly, but it always
+// Observe yields the current leader and then each change: another leader, another proclaimed value, or no leader. Like
+// Leader, it also reports a leader of etcd's library.
+//
+// The states come in the order of the store's history. Observe may omit leaders that lasted only briefly, but it always
 // yields the latest state. After a restore from a backup, that is the state of the restored store, whose revision may be
 // lower. Observe continues until the loop ends or a request fails permanently, at the latest when ctx ends: then it yields
 // the error and ends.

@@ -157,13 +157,10 @@ func (e *entry) handOver(ctx context.Context, next successor, deletes, puts []cl
 	return ErrNoCandidate
 }
 
-// acceptOffer grants the request of a candidate if a transfer has offered it the leadership.
-func (p *grantRequest) acceptOffer(ctx context.Context) error {
-	if p.what != electionKind {
-		return nil
-	}
-	h, key := p.holding, p.holding.key+keys.OfferSuffix
-	found, err := p.session.store.read(ctx, clientv3.OpGet(key), clientv3.OpGet(key+keys.AboutSuffix))
+// takeOffer grants the request of a candidate if a transfer has offered it the leadership.
+func (c *campaign) takeOffer(ctx context.Context) error {
+	h, key := c.holding, c.holding.key+keys.OfferSuffix
+	found, err := c.session.store.read(ctx, clientv3.OpGet(key), clientv3.OpGet(key+keys.AboutSuffix))
 	if err != nil {
 		return err
 	}
@@ -175,7 +172,7 @@ func (p *grantRequest) acceptOffer(ctx context.Context) error {
 	h.value = string(offer.queued.Value)
 	_, err = h.create(coordv1.WithReserve(ctx), txn.Txn{
 		If:   []clientv3.Cmp{txn.Unchanged(offer.queued)},
-		Then: slices.Concat(txn.DeletePrefixes(key), offer.puts(h.key, p.session.lease)),
+		Then: slices.Concat(txn.DeletePrefixes(key), offer.puts(h.key, c.session.lease)),
 	}, h.commit)
 	return err
 }

@@ -60,6 +60,8 @@ type grantRequest struct {
 	besideWaiters bool
 	// limited replaces value in the queue of a semaphore; nil unless the caller has a limit of its own.
 	limited *limitedRequest
+	// acceptOffer, unless it is nil, takes a grant that another client has offered instead of writing it.
+	acceptOffer func(context.Context) error
 
 	waiting *waiter // in the queue
 	holding *entry  // among the holders
@@ -157,17 +159,17 @@ const maxLosses = 3
 // grantAtOnce gets the grant if no waiter stands in the way and enough is free. Otherwise it returns ErrLocked. A caller
 // that may wait also gets ErrLocked after maxLosses.
 func (p *grantRequest) grantAtOnce(ctx context.Context, how waitMode) error {
-	mayPass := txn.Absent(p.path + keys.QueueDir).WithPrefix()
-	mayRead := mayPass
+	grantIf := txn.Absent(p.path + keys.QueueDir).WithPrefix()
+	readIf := grantIf
 	if p.besideWaiters { // other processes may put a named attempt into the queue, or grant it
-		mayPass, mayRead = txn.Absent(p.waiting.key), txn.Absent(p.holding.key)
+		grantIf, readIf = txn.Absent(p.waiting.key), txn.Absent(p.holding.key)
 	}
 
 	var read []*pb.ResponseOp
 	for losses := 0; how == tryOnly || losses < maxLosses; {
 		mustSeeQueue := how == tryOnly && !p.besideWaiters // only this read tells whether others wait
 		if read == nil || mustSeeQueue {
-			resp, err := p.session.store.commit(ctx, txn.Txn{If: []clientv3.Cmp{mayRead}, Then: p.granter.reads(), Else: p.limited.reads()})
+			resp, err := p.session.store.commit(ctx, txn.Txn{If: []clientv3.Cmp{readIf}, Then: p.granter.reads(), Else: p.limited.reads()})
 			if err != nil {
 				return err
 			}
@@ -185,7 +187,7 @@ func (p *grantRequest) grantAtOnce(ctx context.Context, how waitMode) error {
 		g, err := p.granter.decide(read, queuePosition{})
 		if err == nil {
 			losses++
-			read, err = p.write(ctx, g, mayPass)
+			read, err = p.write(ctx, g, grantIf)
 			p.limited.see(read)
 		}
 
@@ -326,9 +328,15 @@ func (p *grantRequest) decideAsFirst(ctx context.Context) (g *grant, revision in
 // findGrant looks for the holder's key, which must have the session's lease and epoch. Without the key, the error is
 // ErrKeyDeleted.
 func (p *grantRequest) findGrant(ctx context.Context) error {
-	if err := p.acceptOffer(ctx); err != nil || p.granted() {
-		return err
+	if p.acceptOffer != nil {
+		if err := p.acceptOffer(ctx); err != nil {
+			return err
+		}
 	}
+	if p.granted() {
+		return nil
+	}
+
 	h := p.holding
 	err := h.find(ctx)
 	switch {

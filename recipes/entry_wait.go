@@ -130,7 +130,7 @@ func (w *waiter) ahead(ctx context.Context) (*predecessor, error) {
 
 // settle returns when w is first. ahead and err are the results of enter. After an error, it abandons w. ctx ends with callCtx,
 // the caller's context, and with w.
-func (w *waiter) settle(callCtx, ctx context.Context, ahead *predecessor, err error) error {
+func (w *waiter) settle(ctx, callCtx context.Context, ahead *predecessor, err error) error {
 	if err == nil || errors.Is(err, ErrLocked) {
 		w.warn(ctx, w.otherKinds)
 	}
@@ -188,7 +188,7 @@ func (w *waiter) wait(ctx context.Context, ahead *predecessor) (err error) {
 
 // awaitGone waits until p may be gone. That is a hint: the caller must read again.
 func (w *waiter) awaitGone(ctx context.Context, p predecessor) error {
-	from, to := w.watchRange(p)
+	from, to := w.planWatches(p)
 	opts, coordd := []clientv3.OpOption{clientv3.WithRange(to), clientv3.WithFilterPut()}, w.session.store.isCoordd.Load()
 	if coordd {
 		opts = append(opts, clientv3.WithRev(p.seen+1))
@@ -214,11 +214,12 @@ const (
 	maxWatchDelay = 5 * time.Second // bounds how late a waiter in a longer queue watches its own key
 )
 
-// watchRange returns the range in which to watch p. If possible, it covers w's key too, so that the events of both
+// planWatches returns the range in which to watch p, and sees to it that w's own key is watched.
+// If possible, it covers w's key too, so that the events of both
 // arrive in order: the time begins each attempt's name, so few keys are between the two, and never more than the queue
 // had. Otherwise to is "", and w's key gets a watch of its own. In a long queue that would double the cost of waiting, so
 // the longer the queue, the later it begins. The waiter sees the loss of its position at the latest when p is gone.
-func (w *waiter) watchRange(p predecessor) (from, to string) {
+func (w *waiter) planWatches(p predecessor) (from, to string) {
 	isSortedByTime := w.key == w.ownKey() // in etcd's layout, a key begins with its lease
 	isInSameDir := strings.HasPrefix(p.key, strings.TrimSuffix(w.key, w.attempt()))
 	switch {

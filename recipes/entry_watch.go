@@ -102,7 +102,9 @@ func (w *ownWatch) handle(resp clientv3.WatchResponse) (next func()) {
 
 	missed := resp.Created && w.from == 0 && resp.Header.GetRevision() != w.known
 	switch {
-	case !deleted && !missed, e.ctx.Err() != nil: // an entry that has ended may still see its own removal
+	case !deleted && !missed:
+		return nil
+	case e.ctx.Err() != nil: // an entry that has ended may still see its own removal
 		return nil
 	case e.hasSecondKey() && w.key != e.ownKey():
 		return func() { w.checkEtcdKey(deleted) }

@@ -12,7 +12,7 @@ import (
 
 // Errors to test for with errors.Is.
 var (
-	// ErrLocked is the error of TryLock, TryUpgrade and TryClaim, which do not wait, if another attempt holds or waits.
+	// ErrLocked is the error of TryLock, TryUpgrade and TryClaim, which do not wait, if somebody holds or waits.
 	// TryAcquire returns it if holders and waiters leave too little, and Barrier.Hold if the barrier is closed.
 	ErrLocked = errors.New("recipes: locked")
 	// ErrAlreadyHeld is the error of an acquisition within Do or WithHold that would wait for what the same function

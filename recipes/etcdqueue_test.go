@@ -252,7 +252,7 @@ func TestAttachedSessionInBothLayouts(t *testing.T) {
 	})
 }
 
-// ListLocks shows the holder for every way to lock a name, without reading other keys.
+// A listing shows the holder for every way to lock a name, without reading other keys.
 func TestListLocks(t *testing.T) {
 	onEachOwnStore(t, func(f *fixture) {
 		ctx := f.Context()

@@ -32,7 +32,7 @@ func holderOf(s *Session, reason string) keys.Holder {
 	return keys.Holder{Host: s.host, PID: os.Getpid(), Identity: s.options.Identity, Reason: reason, Since: time.Now().UTC()}
 }
 
-// holderOf returns the Holder of an acquisition that begins now.
+// holder returns the Holder of an acquisition that begins now.
 func (o *object) holder() keys.Holder {
 	who := holderOf(o.session, o.reason)
 	if o.call != nil {

@@ -59,7 +59,7 @@ func (e *entry) awaitCancellation(ctx context.Context, due time.Time) bool {
 // manualTimeout limits how long each access to the record delays a run by hand.
 const manualTimeout = 5 * time.Second
 
-// RunManually is for coordd's own programs. It calls f.
+// RunManually is for coordd's own programs. It runs a job outside its schedule, by calling f.
 //
 // If the hold is the exclusive lock of a job, ListJobs shows that as a run by hand, and a success ends
 // Job.Failed. Such a run settles no due time, and nobody repeats it. So f also runs if the store does not take the record, which

@@ -32,7 +32,7 @@ var errNoRunOnce = errors.New("recipes: RunOnce needs an exclusive lock that is 
 // So if several programs call it with the time at which a job is due, one of them runs the job. The others wait until
 // that one has ended, and take over if it was interrupted.
 //
-// f has run once it returns, even with an error, unless its context has ended by Then: because ctx has ended, as when
+// f has run once it returns, even with an error, unless its context has ended by then: because ctx has ended, as when
 // the program is told to stop, or because the lock was lost. Then the error is ErrInterrupted, and the next caller runs
 // f. If f has done its work in spite of that, it can call Hold.SetLastRun itself. The next caller also runs f if the
 // lock is lost before the store has recorded the run. f does not begin while the store has no space for the record.

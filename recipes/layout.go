@@ -16,7 +16,7 @@ import (
 // key that its hold shows is the entry's key, and the other one is its mirror.
 //
 // The files layout*.go decide which keys an entry has, and what each of them means. The files entry*.go, which create, watch
-// and remove entries, never ask which layout that is.
+// and remove entries, only ask for those keys: which are vital, which is the tombstone, and which is in our own layout.
 
 // layout is what differs between the two layouts in which an entry can have its key.
 type layout interface {

@@ -73,7 +73,7 @@ func (e *Election) campaignInEtcdLayout(callCtx context.Context, attempt, value 
 	if err == nil && w.joined && w.value != value {
 		err = e.Resume(w.key, w.revision).proclaim(ctx, value)
 	}
-	if err := w.settle(callCtx, ctx, ahead, err); err != nil {
+	if err := w.settle(ctx, callCtx, ahead, err); err != nil {
 		return nil, err
 	}
 	return newLeadership(newHold(w.entry, fence.Exclusive, w.revision, nil), entered), nil

@@ -51,35 +51,46 @@ func (l etcdQueue) page(e *entry, from, older, limit int64) []clientv3.Op {
 
 // ahead reads further pages if it must. If e is already in the queue, each read confirms that it still is. Otherwise
 // ahead ignores the entries that come after resp: it would not see their keys in etcd's layout.
-func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (_ *predecessor, err error) {
+//
+// It also deletes what is left of locks that have ended: see layout_mirror.go.
+func (l etcdQueue) ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error) {
 	read, older := e.read, e.revision-1
 	if e.revision == 0 {
 		read, older = e.session.store.read, resp.Header.Revision
 	}
-	for from, limit := older, int64(2*places.FirstEtcdPage); ; limit *= 2 {
-		newest := txn.Key(resp, 1)
-		if newest != nil && !e.isOwn(newest) && !endsWithEtcdKey(newest) {
-			return predecessorOf(newest, resp), nil // not its mirror, which can go earlier or stay longer
+
+	pageFrom := older
+	for limit := int64(2 * places.FirstEtcdPage); ; limit *= 2 {
+		page, inOwnQueue := resp.Responses[0].GetResponseRange(), txn.Key(resp, 1)
+		if inOwnQueue != nil && e.isOwn(inOwnQueue) {
+			inOwnQueue = nil
 		}
-		page := resp.Responses[0].GetResponseRange()
-		switch kv, err := l.newestInPage(ctx, read, e, resp); {
-		case err != nil:
+
+		// An entry that does not depend on its mirror counts itself, because the mirror can go earlier or stay longer.
+		if inOwnQueue != nil && !endsWithEtcdKey(inOwnQueue) {
+			return predecessorOf(inOwnQueue, resp), nil
+		}
+
+		inEtcdQueue, err := l.newestInPage(ctx, read, e, resp)
+		if err != nil {
 			return nil, err
-		case kv != nil:
-			return predecessorOf(kv, resp), nil
 		}
+
 		switch {
+		case inEtcdQueue != nil:
+			return predecessorOf(inEtcdQueue, resp), nil
 		case page.GetMore():
-			from = page.Kvs[len(page.Kvs)-1].CreateRevision // the next key may have the same revision
-		case newest == nil || e.isOwn(newest):
+			pageFrom = page.Kvs[len(page.Kvs)-1].CreateRevision // the next key may have the same revision
+		case inOwnQueue == nil:
 			return nil, nil
-		default: // its key in etcd's layout was deleted, for example by etcdctl del: the lock is released
-			key := string(newest.Key)
-			if _, err := e.session.store.commit(ctx, txn.When(txn.CreatedAt(key, newest.CreateRevision), txn.DeletePrefixes(key)...)); err != nil {
+		default: // its key in etcd's layout was deleted, for example by etcdctl del, which has released the lock
+			key := string(inOwnQueue.Key)
+			if _, err := e.session.store.commit(ctx, txn.When(txn.CreatedAt(key, inOwnQueue.CreateRevision), txn.DeletePrefixes(key)...)); err != nil {
 				return nil, err
 			}
 		}
-		if resp, err = read(ctx, l.page(e, from, older, limit)...); err != nil {
+
+		if resp, err = read(ctx, l.page(e, pageFrom, older, limit)...); err != nil {
 			return nil, err
 		}
 	}

@@ -20,7 +20,7 @@ import (
 // of the zero Locker. A Locker holds no state, is comparable, and is safe for concurrent use.
 //
 // Calls with the same client, TTL and grace period share sessions and queue together inside the process, whatever their
-// other options. One of them at a time waits in the store, and one refused try answers all that are due. Only Share has a
+// other options. One of them at a time waits in the store, and a try that is refused also counts for those that waited to try. Only Share has a
 // session of its own.
 type Locker struct {
 	// Try makes a call return ErrLocked instead of waiting for other holders. If the store does not answer within three

@@ -34,7 +34,7 @@ type pooledGroup struct {
 	resume func() bool
 }
 
-// contexts.Merge begins a call, which must end with leave.
+// join begins a call, which must end with leave.
 func (p *groupPool) join(key groupKey) *pooledGroup {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -96,7 +96,7 @@ func newLock(s *Session, name string, o *MutexOptions, byDefault mirrorRule) loc
 	return l
 }
 
-// Lock waits for the lock, of an RWMutex for writing. ctx limits only the wait: the hold lasts until you call [Hold.Unlock], or
+// Lock waits until the caller alone has the lock. ctx limits only the wait: the hold lasts until you call [Hold.Unlock], or
 // until its own context ends. Without contention, Lock takes one commit.
 //
 // It survives the loss of members and leaders for as long as the session does. When ctx ends, Lock leaves the queue: at once if
@@ -107,7 +107,7 @@ func (l *lock) Lock(ctx context.Context) (*Hold, error) {
 }
 
 // TryLock takes the lock if nobody holds it or waits for it. Otherwise it returns ErrLocked. It then has written
-// nothing, unless it has raced with a lock in etcd's layout.
+// nothing, unless it has raced with one of etcd's tools.
 func (l *lock) TryLock(ctx context.Context) (*Hold, error) {
 	return l.acquire(ctx, fence.Exclusive, tryOnly)
 }
@@ -170,7 +170,7 @@ func (l *lock) waitInQueue(callCtx context.Context, mode fence.Mode, how waitMod
 
 	waiting, stop := contexts.Merge(callCtx, w.ctx)
 	defer stop()
-	return w, w.settle(callCtx, waiting, ahead, err)
+	return w, w.settle(waiting, callCtx, ahead, err)
 }
 
 // enter enters the queue, and returns the entry directly ahead. It returns the waiter after an error too.

@@ -10,7 +10,7 @@ import (
 //
 // An acquisition is Waiting if it has to wait. If it is granted, it is Holding, and later Released or Lost. Otherwise it
 // ends as Busy, TimedOut, Unavailable or Failed, or as Released if its caller cancels the wait or closes the session.
-// While a worker of Share holds a shard, each attempt that fails is Retrying.
+// While a worker of Share holds a shard, each call of its function that fails is Retrying.
 //
 // A session that cannot begin because the store does not answer is Unavailable too, with the kind "session" and no name.
 type Event struct {
@@ -18,7 +18,7 @@ type Event struct {
 	Kind  string // lock, semaphore, election, queue or session
 	Name  string // as passed to NewMutex and so on
 	What  string // kind and path, for logs: "lock /coordd/locks/jobs"
-	// After is how long the hold lasted, at its end, and how long the attempt ran when Retrying. Otherwise it is how long
+	// After is how long the hold lasted, at its end, and how long the function ran when Retrying. Otherwise it is how long
 	// the acquisition took; 0 when Waiting.
 	After time.Duration
 	// Err is the reason when Lost, Busy, TimedOut, Unavailable, Failed or Retrying. When a semaphore is Holding, it
@@ -36,7 +36,7 @@ const (
 	Unavailable State = "unavailable"
 	// Failed is any other error of an acquisition: the store has refused it, or the position in the queue was lost.
 	Failed State = "failed"
-	// Retrying says that an attempt on a shard has returned an error or panicked, with Locker.RetryFailedShards. The worker
+	// Retrying says that the function of a shard has returned an error or panicked, with Locker.RetryFailedShards. The worker
 	// still holds the shard's lock.
 	Retrying State = "retrying"
 )

@@ -9,7 +9,7 @@ type refCounted[K comparable, V any] struct {
 	users  map[K]int
 }
 
-// contexts.Merge adds a user, and returns the value of its key. The first user creates it.
+// join adds a user, and returns the value of its key. The first user creates it.
 func (r *refCounted[K, V]) join(key K, create func(K) V) V {
 	r.mu.Lock()
 	defer r.mu.Unlock()

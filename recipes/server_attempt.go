@@ -19,7 +19,8 @@ import (
 // processes may continue that at the same time: see [BorrowSession]. Once it has ended, it cannot begin again while its lease lives.
 type Attempt struct{ of acquirable }
 
-// NewAttempt returns the attempt with this id for a lock, a semaphore or an election. Its calls return the error
+// NewAttempt is for coordd's own programs.
+// It returns the attempt with this id for a lock, a semaphore or an election. Its calls return the error
 // of an invalid argument.
 func NewAttempt(s *Session, kind Kind, name, id string) *Attempt {
 	invalid := validateOptions(kind.Prefix, "", id)

@@ -37,7 +37,8 @@ type RemoteHold struct {
 	queue  string // prefix of the keys whose oldest decides who owns a lock; "" where the key is the grant
 }
 
-// NewRemoteHold accepts a token of a lock, a semaphore or an election below a default prefix. The name is needed only if the
+// NewRemoteHold is for coordd's own programs.
+// It accepts a token of a lock, a semaphore or an election below a default prefix. The name is needed only if the
 // token contains its digest, as for long names, and may be "" otherwise. The error is ErrWrongToken.
 func NewRemoteHold(client *clientv3.Client, token fence.Token, name string) (*RemoteHold, error) {
 	r := &RemoteHold{client: client, token: token.Fields()}

@@ -69,7 +69,6 @@ func (s *Session) Host() string { return s.host }
 
 // Commit is for coordd's own programs. It sends a transaction that is safe to repeat, until the store answers or ctx ends.
 func (s *Session) Commit(ctx context.Context, conditions []clientv3.Cmp, ops ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	t := txn.Txn{If: conditions, Then: ops}
-	t.Urgent = !t.OnlyReads()
-	return s.store.commit(ctx, t)
+	isChange := len(conditions) > 0 // a write without a condition would not be safe to repeat
+	return s.store.commit(ctx, txn.Txn{If: conditions, Then: ops, Urgent: isChange})
 }

@@ -125,9 +125,12 @@ func (s *Session) renewOnStream(ctx context.Context, request *pb.LeaseKeepAliveR
 			r.ctx = hedging.FollowRequests(r.ctx)
 		}
 	}
-	inTime := context.AfterFunc(ctx, r.end)
+
+	stopWaiting := context.AfterFunc(ctx, r.end)
 	reply, err := s.exchange(request)
-	if !inTime() || err != nil {
+	wasInTime := stopWaiting()
+
+	if !wasInTime || err != nil {
 		r.drop()
 	} else if r.broke {
 		r.broke = false

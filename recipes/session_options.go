@@ -10,12 +10,13 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/internal/places"
 )
 
 // Bounds and defaults of SessionOptions.
 const (
 	DefaultTTLSeconds = 10
-	MaxTTLSeconds     = 24 * 60 * 60
+	MaxTTLSeconds     = places.MaxTTLSeconds // one day
 	DefaultMaxDrift   = 0.01
 	MaxIdentityBytes  = 1024
 	MaxLockDelay      = 24 * time.Hour

@@ -14,8 +14,7 @@ import (
 )
 
 // SessionProvider is for code that a framework calls, such as a request handler, which cannot be the function of [Run]. It
-// opens a session on demand, and another one after each loss. It is safe for
-// concurrent use.
+// opens a session on demand, and another one after each loss. It is safe for concurrent use.
 //
 // What a lost session held stays lost. So ask for the session before each acquisition, and keep neither it nor a Mutex.
 type SessionProvider struct {
@@ -126,7 +125,8 @@ func Run(ctx context.Context, client *clientv3.Client, o *SessionOptions, f func
 	for first := true; ; first = false {
 		s, err := NewSession(ctx, client, o)
 		if err != nil {
-			mayPass := !storeerr.IsPermanent(err) || !first && coordv1.LacksSpace(err) // the store is not reachable, or has become full
+			hasBecomeFull := !first && coordv1.LacksSpace(err)
+			mayPass := !storeerr.IsPermanent(err) || hasBecomeFull
 			if ctx.Err() == nil && mayPass && retry.Sleep(ctx, restartDelay) {
 				continue
 			}
@@ -149,10 +149,13 @@ func (s *Session) runAndClose(ctx context.Context, f func(context.Context, *Sess
 	err = f(inSession, s)
 	ended := s.Valid()
 	unconfirmed := s.Close()
+
+	closedByWork := errors.Is(ended, ErrSessionClosed)
+	lostOtherwise := errors.Is(err, ErrLost) && !errors.Is(err, ErrSessionClosed)
 	switch {
-	case errors.Is(ended, ErrSessionClosed) && (!errors.Is(err, ErrLost) || errors.Is(err, ErrSessionClosed)): // by f
+	case closedByWork && !lostOtherwise:
 		return false, err
-	case ended != nil && !errors.Is(ended, ErrSessionClosed):
+	case ended != nil && !closedByWork:
 		return true, err
 	case errors.Is(err, ErrLost): // somebody took away what f held, and may do so each time
 		retry.Sleep(ctx, restartDelay)

@@ -22,8 +22,10 @@ import (
 //	requester.commit  sends a transaction that is safe to repeat
 //	entry.create      puts the keys of an attempt, which must know how many of its requests are unanswered
 //
-// All three repeat their request until it is answered. One round of that loop is a try: it has a timeout, and while its member
-// is silent, it sends copies to other members. A step that must read and decide again in each try passes a function to
+// All three repeat their request until it is answered. One round of that loop is a try, which has a timeout. While its member
+// is silent, a try of read or commit sends copies to other members; one of create gives up early instead.
+//
+// A step that must read and decide again in each try passes a function to
 // requester.repeat, and calls send and get in it.
 
 const (

@@ -77,7 +77,8 @@ const maxShards = 1024
 // When ctx ends, Share waits for each f, releases all
 // shards, and returns the error of ctx. Closing the client ends it too, but the shards then stay locked for one TTL. Share
 // also ends if f returns while its context is alive and it has its lock, and then returns the result of f, even nil. If f
-// panics, Share ends too, and then panics with the same value. In both cases the log names the shard. Set
+// panics, Share ends too, and then panics with the same value. In both cases it ends the other functions and releases all
+// shards, and the log names the shard, with the stack of a panic. Set
 // [Locker.RetryFailedShards] to retry errors and panics instead, or else one bad shard ends each worker in turn.
 //
 // The error is ErrShardsDiffer, before any shard is taken, if other workers use the name with another number of shards.

@@ -12,12 +12,12 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// The backoff between the attempts on a shard doubles with each failure. It starts over after an attempt that has run for
-// longer than healthyAttempt, so that occasional errors do not add up to long pauses.
+// The backoff between the calls for a shard doubles with each failure. It starts over after a call that has run for
+// longer than healthyCall, so that occasional errors do not add up to long pauses.
 const (
 	minShardBackoff = 200 * time.Millisecond
 	maxShardBackoff = 30 * time.Second
-	healthyAttempt  = 10 * time.Second
+	healthyCall     = 10 * time.Second
 )
 
 // workUntilStopped implements Locker.RetryFailedShards. It calls the function again after each error or panic, and returns
@@ -28,13 +28,13 @@ func (c *shareCall) workUntilStopped(ctx context.Context, shard int, hold *Hold,
 	var backoff time.Duration
 	for !isStopped() {
 		began := time.Now()
-		err := c.attempt(ctx, shard, hold)
+		err := c.callOnce(ctx, shard, hold)
 		took := time.Since(began)
 		if err == nil || isStopped() {
 			return
 		}
 
-		if took > healthyAttempt {
+		if took > healthyCall {
 			backoff = 0
 		}
 		backoff = min(max(2*backoff, minShardBackoff), maxShardBackoff)
@@ -46,15 +46,15 @@ func (c *shareCall) workUntilStopped(ctx context.Context, shard int, hold *Hold,
 			"name", c.name, "shard", shard, "error", err, "pause", human.Duration(pause.Round(time.Millisecond)))
 		events.notify(Retrying, took, err)
 
-		// The attempt may have failed because it met a successor. If the lock is gone, Verify ends the hold.
+		// The call may have failed because it met a successor. If the lock is gone, Verify ends the hold.
 		if retry.Sleep(ctx, pause) {
 			_ = hold.Verify(ctx)
 		}
 	}
 }
 
-// attempt calls the function once, with a context that ends when the function returns. A panic becomes the error.
-func (c *shareCall) attempt(ctx context.Context, shard int, hold *Hold) (err error) {
+// callOnce calls the function once, with a context that ends when the function returns. A panic becomes the error.
+func (c *shareCall) callOnce(ctx context.Context, shard int, hold *Hold) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 

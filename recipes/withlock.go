@@ -21,6 +21,7 @@ import (
 //
 // Calls with one client share sessions, and queue inside the process. After a call without an error, the session stays
 // open for one TTL or until the client is closed. It holds nothing meanwhile, so the program may exit at any time.
+// An empty lease then remains until its TTL ends.
 //
 // For a try, a limit on the wait, another TTL or more time to stop, use a [Locker]. [HoldFromContext] gives f its hold.
 func WithLock(ctx context.Context, client *clientv3.Client, name string, f func(context.Context, fence.Token) error) error {

@@ -24,11 +24,12 @@ var ErrNoRun = errors.New("recipes: the job has no such run")
 // RetryJob opens the due time of a job's last scheduled run again, and returns that time. The next start on any host runs the job.
 // The error is ErrNoRun if that run has succeeded, ErrLocked while it lasts, and ErrNoJob for an unknown name.
 func RetryJob(ctx context.Context, kv clientv3.KV, name string) (due time.Time, err error) {
-	var settledAt int64 // the revision of keys.Ran that the first try has seen
+	var settledAt int64 // the revision of keys.Ran that the first transaction has compared
 	err = jobrecord.Update(ctx, kv, name, func(j *jobrecord.Stored) ([]clientv3.Op, error) {
 		run := j.History.Newest()
+		isRepeated := !due.IsZero() && run.Due.Equal(due)
 		switch {
-		case run.Due.Equal(due) && !due.IsZero() && j.Record.Ran.GetModRevision() != settledAt: // that try has opened it
+		case isRepeated && j.Record.Ran.GetModRevision() != settledAt: // a copy of the first transaction has opened it
 			return nil, nil
 		case !j.Record.Exists():
 			return nil, fmt.Errorf("%w: %q", recipes.ErrNoJob, name)
@@ -37,12 +38,15 @@ func RetryJob(ctx context.Context, kv clientv3.KV, name string) (due time.Time, 
 		case run.Result == jobrecord.Succeeded, run.Due.IsZero(), run.Due.Before(j.Record.Last):
 			return nil, ErrNoRun
 		}
+
 		due = run.Due
 		settledAt = j.Record.Ran.GetModRevision()
 		if due.After(j.Record.Last) { // it is open already
 			return nil, nil
 		}
-		return append(jobrecord.SettleUpTo(j.Path, jobrecord.JustBefore(due)), jobrecord.PutHistory(j.Path, j.History), clientv3.OpDelete(j.Path+keys.Cancelled)), nil
+
+		reopen := jobrecord.SettleUpTo(j.Path, jobrecord.JustBefore(due))
+		return append(reopen, jobrecord.PutHistory(j.Path, j.History), clientv3.OpDelete(j.Path+keys.Cancelled)), nil
 	})
 	return due, err
 }
@@ -50,7 +54,7 @@ func RetryJob(ctx context.Context, kv clientv3.KV, name string) (due time.Time, 
 // CancelJob cancels the run of a job that is in progress, or else the latest due time, if that is still open. No host runs that due
 // time afterwards. CancelJob returns the run, or ErrNoRun, or recipes.ErrNoJob.
 //
-// A run in progress keeps the lock and the result jobrecord.Running until it has ended. Its holder is asked to release, and package recipes
+// A run in progress keeps the lock and the result recipes.RunRunning until it has ended. Its holder is asked to release, and package recipes
 // then ends the run's context with recipes.ErrCancelled.
 func CancelJob(ctx context.Context, session *recipes.Session, name string) (recipes.JobRun, error) {
 	var run jobrecord.Run

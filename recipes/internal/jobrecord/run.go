@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// The results of a run. recipes.string documents them.
+// The results of a run. recipes.RunResult documents them.
 const (
 	Running     = "running"
 	Succeeded   = "succeeded"
@@ -22,7 +22,7 @@ const (
 // Counts reports whether a run with this result has come to its own end, which settles its due time.
 func Counts(result string) bool { return result == Succeeded || result == Failed || result == Finished }
 
-// Run is the stored form of recipes.Run, which documents the fields.
+// Run is the stored form of recipes.JobRun, which documents the fields.
 type Run struct {
 	Due      time.Time `json:"due"`
 	Host     string    `json:"host,omitempty"`

@@ -19,10 +19,13 @@ import (
 //	request to release  appears for a moment below the holder's key, and is kept as a note: see askWithoutLease
 //	leadership          is offered to the candidate, which takes it with its own lease: see Leadership.Transfer in package recipes
 
+// MaxTTLSeconds is the longest TTL of a session.
+const MaxTTLSeconds = 24 * 60 * 60
+
 // keepSeconds is how long a tombstone or a note lasts that cannot end with its attempt's lease. An owner that has stopped
-// loses that lease within a day, the longest TTL. One that runs learns of its loss, and when it releases an entry whose creation
+// loses that lease within MaxTTLSeconds. One that runs learns of its loss, and when it releases an entry whose creation
 // may still be on its way, it moves the tombstone to its own lease.
-const keepSeconds = 2 * 24 * 60 * 60
+const keepSeconds = 2 * MaxTTLSeconds
 
 // ErrGone says that a place does not exist any more.
 var ErrGone = errors.New("recipes: queue entry deleted")
@@ -35,7 +38,7 @@ type Editor struct {
 	Client *clientv3.Client // for leases; nil if the caller has given only a KV
 }
 
-// NewEditor returns a Editor that hedges its requests.
+// NewEditor returns an Editor that hedges its requests.
 func NewEditor(kv clientv3.KV) Editor {
 	client, _ := kv.(*clientv3.Client)
 	return Editor{Send: txn.Hedged(kv), Client: client}

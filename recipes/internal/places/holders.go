@@ -72,8 +72,8 @@ func (o oldestKeys) oldestIn(queue keyFilter) (oldest *mvccpb.KeyValue) {
 	return oldest
 }
 
-// markHolders makes holders of a lock's waiters that wait for none of the given keys: those below the lock's path, and
-// those of places in etcd's queue. Places of other recipes have their state already.
+// markHolders changes a lock's place from Waiting to Holding if no older key is in its queues. kvs are the keys below the lock's
+// path, and inEtcd those of places in etcd's queue. Places of other recipes have their state already.
 func markHolders(places []Place, kvs, inEtcd []*mvccpb.KeyValue) {
 	own, etcds := newOldestKeys(kvs), newOldestKeys(inEtcd)
 	attempts := map[string]bool{}

@@ -73,7 +73,7 @@ func (s *Streams) IsInUse() bool {
 // All watches of a session share a stream. In the client of etcd 3.7.3, the end of a stream can hang for ever when
 // several watches are refused at about the same time, and later watches then wait for it. So after a refused watch the
 // session uses another stream. It does the same when it hears nothing at all while a watch waits to be created: the
-// stream's other watches would hear nothing either, so all of them break. So they do if the stream's member is behind. The
+// stream's other watches would hear nothing either, so all of them break. They also break if its member is behind. The
 // client creates one watch of a stream after the other, so a watch can wait for many round trips, and waits on while
 // others are created.
 func (s *Streams) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) iter.Seq[clientv3.WatchResponse] {
@@ -90,18 +90,22 @@ func (s *Streams) watchOn(
 		defer stream.watches.Add(-1)
 		watchCtx, stop := contexts.Merge(stream.ctx, ctx)
 		defer stop()
-		unanswered := stream.unanswered(timeout, stop)
-		defer unanswered()
+		answered := stream.unanswered(timeout, stop)
+		defer answered()
+
 		opts := append(opts[:len(opts):len(opts)], clientv3.WithCreatedNotify())
 		created, refused := false, false
 		for resp := range s.Client.Watch(watchCtx, key, opts...) {
-			unanswered()
+			answered()
 			stream.recordResponse(resp.Created)
 			if resp.Created && !s.acceptMember(stream, resp.Header) {
 				stream.end()
 				break
 			}
-			created = created || resp.Created && !resp.Canceled
+
+			if resp.Created && !resp.Canceled {
+				created = true
+			}
 			refused = !created
 			if !yield(resp) {
 				return
@@ -110,6 +114,8 @@ func (s *Streams) watchOn(
 				break // the channel may never be closed
 			}
 		}
+
+		// The next number is odd or even like this one, so a spare stream stays one.
 		if refused || stream.ctx.Err() != nil {
 			current.CompareAndSwap(stream, newStream(context.WithoutCancel(s.Session), stream.number+2))
 		}

@@ -9,7 +9,7 @@ import (
 // Layout is for coordd's own programs; others set the options of a recipe. It says where a lock or an election has its keys.
 type Layout int
 
-// The layouts. The keys below /coordd/ are the lock. The key below <name>/ is a mirror that excludes etcd's tools.
+// The layouts. The keys below /coordd/ are the lock. The key below <name>/ excludes etcd's tools.
 const (
 	LayoutBoth Layout = iota
 	LayoutOwn         // only below /coordd/
