@@ -160,7 +160,7 @@ func (b *DoubleBarrier) sweep(ctx context.Context) error {
 	for _, kv := range resp.Responses[0].GetResponseRange().Kvs {
 		dir, isOutcome := strings.CutSuffix(string(kv.Key), keys.Outcome)
 		if isOutcome && !strings.HasPrefix(previous, dir) { // the keys of parties come before the outcome
-			empty := txn.Absent(dir + keys.PartiesDir).WithPrefix()
+			empty := txn.NoneBelow(dir + keys.PartiesDir)
 			if _, err := b.session.store.commit(ctx, txn.When(empty, txn.DeletePrefixes(dir)...)); err != nil {
 				return err
 			}

@@ -453,11 +453,14 @@ func TestCostsOfTheDefaultElection(t *testing.T) {
 
 	var l *Leadership
 	campaign := func() (err error) { l, err = m.ours.Campaign(ctx, "v"); return err }
-	cost.charge("`Campaign`, nobody leads", 1, 1, campaign)
+	cost.charge("`Campaign`, nobody leads, first in its session", 1, 1, campaign)
 	cost.charge("`Leader`", 0, 1, func() error { return second(m.ours.Leader(ctx)) })
 	cost.charge("`Proclaim`, with a key below `NAME/`", 2, 0, func() error { return l.Proclaim(ctx, "w") })
 	cost.charge("`Resign`", 1, 0, func() error { return l.Resign(ctx) })
 
+	cost.charge("`Campaign`, nobody leads", 1, 0, campaign)
+	m.resign(l)
+
 	m.store(m.name+"/17", "data")
-	cost.charge("`Campaign`, nobody leads, with data below `NAME/`", 3, -1, campaign)
+	cost.charge("`Campaign`, nobody leads, with data below `NAME/`", 4, -1, campaign)
 }

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
@@ -152,13 +153,18 @@ func chargeLocks(f *expectedCost) {
 	var h, r *Hold
 	own := NewMutex(f.session, f.ownName(), &MutexOptions{NoEtcdKey: true})
 	f.charge("`TryLock`, free, without etcd's key", 1, 0, into(ctx, &h, own.TryLock))
-	f.charge("`TryLock`, held, without etcd's key", 1, 0, locked(ctx, own.TryLock))
+	f.charge("`TryLock`, held, after the fast path has failed", 1, 1, locked(ctx, own.TryLock))
 	f.unlock(h)
-	f.charge("`TryLock`, free", 1, 1, into(ctx, &h, m.TryLock))
+	f.charge("`TryLock`, free, first in its session", 1, 1, into(ctx, &h, m.TryLock))
+	f.unlock(h)
+	f.charge("`TryLock`, free", 1, 0, into(ctx, &h, m.TryLock))
 	f.unlock(h)
 	f.charge("`Lock`, free, with an `Attempt`", 1, 1, into(ctx, &h, NewMutex(f.session, f.ownName(), &MutexOptions{Attempt: keys.NewAttempt()}).Lock))
 	f.unlock(h)
 	f.charge("`Lock`, free", 1, 0, into(ctx, &h, m.Lock))
+	for range 2 {
+		f.charge("`TryLock`, held, after the fast path has failed", 1, 1, locked(ctx, m.TryLock))
+	}
 	f.charge("`TryLock`, held", 0, 1, locked(ctx, m.TryLock))
 	f.charge("`Verify`", 0, 1, func() error { return h.Verify(ctx) })
 	f.charge("`Unlock`", 1, 0, func() error { return h.Unlock(ctx) })
@@ -171,8 +177,8 @@ func chargeLocks(f *expectedCost) {
 
 	due := time.Now()
 	runOnce := func() error { return second(m.RunOnce(ctx, due, func(context.Context, *Hold) error { return nil })) }
-	f.charge("`RunOnce`, due", 4, 2, runOnce)
-	f.charge("`RunOnce`, done", 0, 1, runOnce)
+	f.charge("`Mutex.RunOnce`, due", 4, 2, runOnce)
+	f.charge("`Mutex.RunOnce`, done", 0, 1, runOnce)
 
 	away := f.away()
 	held := f.lock(NewMutex(openSession(f.T, away.client, 60), m.name(), nil))
@@ -189,9 +195,17 @@ func chargeLocks(f *expectedCost) {
 func chargeSemaphores(f *expectedCost) {
 	ctx, s, away := f.Context(), f.semaphore(f.session, 2), f.away()
 	var h *Hold
-	f.charge("`Acquire`, enough free", 1, 1, into(ctx, &h, acquire(s, 2)))
+	f.charge("`Acquire`, first use of the semaphore", 2, 1, into(ctx, &h, acquire(s, 2)))
+	f.unlock(h)
+	f.charge("`Acquire`, nobody holds", 1, 0, into(ctx, &h, acquire(s, 1)))
+	for range 2 { // then the session leaves out the fast path three times
+		f.unlock(f.mustHold(s.Acquire(ctx, 1)))
+	}
+	var other *Hold
+	f.charge("`Acquire`, enough free", 1, 1, into(ctx, &other, acquire(s, 1)))
 	f.charge("`TryAcquire`, too little free", 0, 1, locked(ctx, func(ctx context.Context) (*Hold, error) { return s.TryAcquire(ctx, 1) }))
 	f.charge("`SetLimit`", 1, 1, func() error { return s.SetLimit(ctx, 2) })
+	f.unlock(other)
 	f.unlock(h)
 	held := f.mustHold(f.semaphore(openSession(f.T, away.client, 60), 2).Acquire(ctx, 2))
 	f.charge("`Acquire`, to wait", 2, -1, func() error {
@@ -208,13 +222,13 @@ func chargeElections(f *expectedCost) {
 	ctx, e, away := f.Context(), f.election(f.session), f.away()
 	other := f.election(openSession(f.T, away.client, 60))
 	var l *Leadership
-	f.charge("`Campaign`, nobody leads", 1, 1, func() (err error) { l, err = e.Campaign(ctx, "v"); return err })
+	f.charge("`Campaign`, nobody leads", 1, 0, func() (err error) { l, err = e.Campaign(ctx, "v"); return err })
 	f.charge("`Proclaim`", 1, 0, func() error { return l.Proclaim(ctx, "w") })
 	var state LeaderState
 	f.charge("`Leader`", 0, 1, into(ctx, &state, e.Leader))
 	f.charge("`Resign`", 1, 0, func() error { return l.Resign(ctx) })
 	held := f.campaign(other, "v")
-	f.charge("`Campaign`, to wait", 2, -1, func() error {
+	f.charge("`Campaign`, to wait, after the fast path has failed", 3, -1, func() error {
 		later := f.campaignLater(ctx, e, "v")
 		away.awaitKeys(e.path+keys.QueueDir, 2)
 		f.resign(held)
@@ -231,11 +245,18 @@ func chargeQueues(f *expectedCost) {
 	ctx, q := f.Context(), f.workQueue(f.session)
 	var d *Delivery
 	f.charge("`Put`", 1, 1, func() error { _, err := q.Put(ctx, []byte("v")); return err })
-	f.charge("`Claim`, an item is there", 1, 2, into(ctx, &d, q.Claim))
+	f.charge("`Claim`, an item is there", 1, 1, into(ctx, &d, q.Claim))
 	f.charge("`Delivery.Unlock`", 1, 1, func() error { return d.Unlock(ctx) })
-	f.charge("`Claim`, an item is there", 1, 2, into(ctx, &d, q.Claim))
+	f.charge("`Claim`, an item is there", 1, 1, into(ctx, &d, q.Claim))
 	f.charge("`Ack`", 1, 0, func() error { return d.Ack(ctx) })
 	f.charge("`TryClaim`, the queue is empty", 0, 1, locked(ctx, q.TryClaim))
+
+	put := func() error { return second(q.Put(ctx, []byte("v"))) }
+	for range 2 { // the item that was given back has moved the end
+		testenv.Must(f, put())
+	}
+	q.lastPut.Load().at = time.Now().Add(time.Hour) // however slow this test is
+	f.charge("`Put`, within a second of the last one", 1, 0, put)
 }
 
 func chargeGates(f *expectedCost) {

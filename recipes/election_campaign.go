@@ -59,14 +59,24 @@ func (e *Election) campaignInOwnLayout(ctx context.Context, value string, how wa
 
 // win returns when the candidate leads.
 func (c *campaign) win(ctx context.Context, how waitMode) error {
+	if err := c.winIfUnused(ctx); err != nil || c.granted() {
+		return err
+	}
+
+	layout := LayoutBoth
+	wantsKey := c.takesKey
 	err := c.winGrant(ctx, how)
 	if txn.IsDenied(err) && c.takesKey { // the same attempt goes on without the key, and keeps its position
-		c.takesKey = false
+		layout, c.takesKey = LayoutOwn, false
 		c.holding.relatedKeys = nil
 		err = c.winGrant(ctx, how)
 	}
 	if err != nil {
 		return err
+	}
+
+	if wantsKey {
+		stateOf[layoutGuess](c.session).remember(layout)
 	}
 
 	switch {
@@ -85,9 +95,48 @@ func (c *campaign) win(ctx context.Context, how waitMode) error {
 	return err
 }
 
+// winIfUnused is the fast path. A candidate that takes a leader key needs a guess of whether its user may write that.
+func (c *campaign) winIfUnused(ctx context.Context) error {
+	h := c.holding
+	if !c.takesKey {
+		return c.grantIfUnused(ctx, &grant{puts: []clientv3.Op{c.putAbout(h.key, keys.EntryValue{})}}, "")
+	}
+
+	layout, ok := likelyLayout(c.session)
+	leaderKey := keys.Leader(c.path, h.attempt())
+	switch {
+	case !ok:
+		return nil
+	case layout == LayoutOwn:
+		return c.grantIfUnused(ctx, &grant{puts: []clientv3.Op{c.putAbout(h.key, keys.EntryValue{})}}, leaderKey)
+	case len(c.value) > maxValueInGrant:
+		return nil
+	}
+
+	err := c.grantIfUnused(ctx, c.grantOfBoth(), "")
+	if c.granted() {
+		h.ownLeaderKey()
+	}
+	return err
+}
+
+// grantOfBoth returns the grant that also wins the election in etcd's layout, if nothing is below <name>/.
+func (c *campaign) grantOfBoth() *grant {
+	return &grant{
+		when:     []clientv3.Cmp{txn.NoneBelow(keys.EtcdPath(c.name()))},
+		puts:     []clientv3.Op{c.putAbout(c.holding.key, keys.EntryValue{Mirrored: true})},
+		extraKey: keys.Leader(c.path, c.holding.attempt()),
+	}
+}
+
+// pending returns the about of a candidate that has no leader key yet.
+func (c *campaign) pending() keys.EntryValue {
+	return keys.EntryValue{Mirrored: c.takesKey, Pending: c.takesKey}
+}
+
 func (c *campaign) winGrant(ctx context.Context, how waitMode) error {
 	w := c.waiting
-	w.puts = []clientv3.Op{c.session.put(w.key, c.value), c.putAbout(w.key, c.takesKey)}
+	w.puts = []clientv3.Op{c.session.put(w.key, c.value), c.putAbout(w.key, c.pending())}
 	w.relatedKeys = []string{c.holding.key}
 	if c.takesKey {
 		// This deletes nothing, but the store checks the permission now, and not after a long wait.
@@ -98,8 +147,10 @@ func (c *campaign) winGrant(ctx context.Context, how waitMode) error {
 	return c.obtain(ctx, how)
 }
 
-func (c *campaign) putAbout(key string, isPending bool) clientv3.Op {
-	return c.session.put(key+keys.AboutSuffix, keys.JSON(keys.EntryValue{Holder: c.who, Mirrored: c.takesKey, Pending: isPending}))
+// putAbout returns the put of the about key of an entry, which describes the candidate.
+func (c *campaign) putAbout(key string, about keys.EntryValue) clientv3.Op {
+	about.Holder = c.who
+	return c.session.put(key+keys.AboutSuffix, keys.JSON(about))
 }
 
 func (c *campaign) reads() []clientv3.Op {
@@ -117,14 +168,11 @@ func (c *campaign) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, error
 		return nil, ErrLocked
 	}
 
-	g := &grant{when: []clientv3.Cmp{txn.Absent(c.leaders).WithPrefix()}}
-	isPending := c.takesKey
+	g := &grant{puts: []clientv3.Op{c.putAbout(c.holding.key, c.pending())}}
 	if c.takesKey && txn.First(read[1:]) == nil && len(c.value) <= maxValueInGrant {
-		g.when = append(g.when, txn.Absent(keys.EtcdPath(c.name())).WithPrefix())
-		g.extraKey = keys.Leader(c.path, c.holding.attempt())
-		isPending = false
+		g = c.grantOfBoth()
 	}
-	g.puts = []clientv3.Op{c.putAbout(c.holding.key, isPending)}
+	g.when = append(g.when, txn.NoneBelow(c.leaders))
 	return g, nil
 }
 

@@ -19,40 +19,56 @@ import (
 // also compares that the key does not exist. Afterwards e.revision is 0 if the conditions did not hold.
 func (e *entry) create(ctx context.Context, t txn.Txn, commit committer) (last reply, err error) {
 	reads := len(t.Else)
-	t = e.onlyIfNew(t)
+	t.If = e.ifNew(t.If)
+	t.Else = append(t.Else, e.readsToRecognize()...)
 
 	err = e.session.store.repeat(ctx, func(try context.Context) (err error) {
-		e.unanswered++
-		last, err = e.send(ctx, try, t, commit)
-		e.answered(err)
-		if err != nil {
+		last, err = e.createOnce(ctx, try, t, commit)
+		if err != nil || last.Succeeded {
 			return err
-		}
-
-		e.lastHeader.Store(last.Header)
-		if last.Succeeded {
-			e.revision = last.Header.Revision
-			stateOf[createdEntries](e.session).Add(1)
-			return nil
 		}
 		return e.recognize(last.Responses[reads:])
 	})
 	return last, err
 }
 
-// onlyIfNew adds to t the conditions of every creation, and the reads that recognize needs.
-func (e *entry) onlyIfNew(t txn.Txn) txn.Txn {
-	const added = 3 // an Op is large, so the slices should grow only once
-	t.If = append(slices.Grow(t.If, added), txn.Absent(e.key))
-	t.Else = append(slices.Grow(t.Else, added), clientv3.OpGet(e.key))
-	t = e.layout().onlyIfNew(e, t)
+// createOnce is one try of a creation.
+func (e *entry) createOnce(callCtx, try context.Context, t txn.Txn, commit committer) (reply, error) {
+	e.unanswered++
+	created, err := e.send(callCtx, try, t, commit)
+	e.answered(err)
+	if err != nil {
+		return created, err
+	}
+
+	e.lastHeader.Store(created.Header)
+	if created.Succeeded {
+		e.revision = created.Header.Revision
+		stateOf[createdEntries](e.session).Add(1)
+	}
+	return created, nil
+}
+
+// ownConditions is how many conditions and reads a creation adds at most, unless its attempt is named.
+const ownConditions = 3
+
+// ifNew appends the conditions of every creation.
+func (e *entry) ifNew(conditions []clientv3.Cmp) []clientv3.Cmp {
+	conditions = append(slices.Grow(conditions, ownConditions), txn.Absent(e.key))
+	conditions = e.layout().ifNew(e, conditions)
 
 	if e.named { // the attempt may already have another key, as a reader instead of a writer
 		for _, key := range e.relatedKeys {
-			t.If = append(t.If, txn.Absent(key))
+			conditions = append(conditions, txn.Absent(key))
 		}
 	}
-	return t
+	return conditions
+}
+
+// readsToRecognize returns the reads whose answers recognize takes.
+func (e *entry) readsToRecognize() []clientv3.Op {
+	reads := append(make([]clientv3.Op, 0, ownConditions), clientv3.OpGet(e.key)) // an Op is large, so the slice should not grow
+	return e.layout().appendReads(e, reads)
 }
 
 // recognize finds out why a creation changed nothing: the key exists from an earlier try or belongs to another session,
@@ -73,7 +89,7 @@ func (e *entry) recognize(answers []*pb.ResponseOp) error {
 // find reads whether another process has created the key of a named attempt. Then e has its revision. The errors are
 // those of recognize.
 func (e *entry) find(ctx context.Context) error {
-	resp, err := e.session.store.read(ctx, e.onlyIfNew(txn.Txn{}).Else...)
+	resp, err := e.session.store.read(ctx, e.readsToRecognize()...)
 	if err != nil {
 		return err
 	}
@@ -137,7 +153,7 @@ type reply struct {
 	turn *pb.ResponseHeader // of a revision at which the entry was first in its queue; nil if the store reports none
 }
 
-// committer sends a transaction once: entry.commit, waiter.untilTurn or waiter.commitAsFallback.
+// committer sends a transaction once: waiter.untilTurn, or a result of entry.committer.
 type committer func(context.Context, txn.Txn) (reply, error)
 
 // commit gives up early if the member does not respond and the budget allows it, so that the next try goes to another

@@ -38,9 +38,10 @@ type granter interface {
 type grant struct {
 	when     []clientv3.Cmp // conditions on which the decision depends
 	puts     []clientv3.Op
-	value    string // of the holder's key; "" keeps that of the request
-	extraKey string // a further key of the holder, used by no other attempt, or ""
-	ifDenied *grant // is written instead if the user may not write this one; nil if there is no such choice
+	value    string        // of the holder's key; "" keeps that of the request
+	extraKey string        // a further key of the holder, used by no other attempt, or ""
+	reads    []clientv3.Op // performed after the writes; their answers become grantRequest.answers
+	ifDenied *grant        // is written instead if the user may not write this one; nil if there is no such choice
 }
 
 // queuePosition says where a request is in the queue.
@@ -63,9 +64,10 @@ type grantRequest struct {
 	// acceptOffer, unless it is nil, takes a grant that another client has offered instead of writing it.
 	acceptOffer func(context.Context) error
 
-	waiting *waiter // in the queue
-	holding *entry  // among the holders
-	written *grant  // the grant, if the store has confirmed that this request has written it
+	waiting *waiter          // in the queue
+	holding *entry           // among the holders
+	written *grant           // the grant, if the store has confirmed that this request has written it
+	answers []*pb.ResponseOp // to the reads of written
 }
 
 func (p *grantRequest) begin() {
@@ -74,7 +76,7 @@ func (p *grantRequest) begin() {
 	e := p.entryIn(keys.QueueDir, attempt, p.value)
 	e.relatedKeys = []string{p.holding.key} // another client may grant the request while this one gives it up
 
-	notGranted := txn.Absent(p.holding.key).WithPrefix() // nor offered
+	notGranted := txn.NoneBelow(p.holding.key) // nor offered
 	p.waiting = &waiter{entry: e, queue: prefixQueue(p.path + keys.QueueDir), when: []clientv3.Cmp{notGranted}}
 	p.waiting.puts = []clientv3.Op{p.session.put(e.key, e.value)}
 }
@@ -119,7 +121,7 @@ func (p *grantRequest) acquireBy(callCtx context.Context, obtain func(context.Co
 func (p *grantRequest) obtain(ctx context.Context, how waitMode) error {
 	err := p.findOrGrantAtOnce(ctx, how)
 	if err == nil || errors.Is(err, ErrLocked) {
-		p.warn(ctx, nil)
+		p.warn(ctx, nil, p.limited.stored())
 	}
 
 	mustWait := errors.Is(err, ErrLocked) && how == mayWait
@@ -159,7 +161,7 @@ const maxLosses = 3
 // grantAtOnce gets the grant if no waiter stands in the way and enough is free. Otherwise it returns ErrLocked. A caller
 // that may wait also gets ErrLocked after maxLosses.
 func (p *grantRequest) grantAtOnce(ctx context.Context, how waitMode) error {
-	grantIf := txn.Absent(p.path + keys.QueueDir).WithPrefix()
+	grantIf := txn.NoneBelow(p.path + keys.QueueDir)
 	readIf := grantIf
 	if p.besideWaiters { // other processes may put a named attempt into the queue, or grant it
 		grantIf, readIf = txn.Absent(p.waiting.key), txn.Absent(p.holding.key)
@@ -214,27 +216,39 @@ func (p *grantRequest) granted() bool { return p.holding.revision != 0 }
 // write writes a grant. If something has changed since the decision, p is not granted, and read has new answers to the
 // granter's reads.
 func (p *grantRequest) write(ctx context.Context, g *grant, when clientv3.Cmp, ops ...clientv3.Op) (read []*pb.ResponseOp, err error) {
-	h := p.holding
-	h.value = cmp.Or(g.value, p.value)
-	if h.unanswered == 0 { // else an unanswered try may have put the former keys
-		h.relatedKeys = nil
-	}
-	t := txn.Txn{If: append(g.when, when), Then: slices.Concat(g.puts, ops, p.holderPuts(h.key)), Else: p.granter.reads()}
-	if g.extraKey != "" {
-		h.alsoRemove(g.extraKey)
-		t.Then = append(t.Then, p.holderPuts(g.extraKey)...)
-	}
-	last, err := h.create(ctx, t, h.commit)
+	t := p.transactionOf(g, ops...)
+	t.If = append(t.If, when)
+	t.Else = p.granter.reads()
+
+	last, err := p.holding.create(ctx, t, p.holding.commit)
 	if txn.IsDenied(err) && g.ifDenied != nil {
 		return p.write(ctx, g.ifDenied, when, ops...)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if last.Succeeded {
-		p.written = g
+	if !last.Succeeded {
+		return last.Responses, nil
 	}
-	return last.Responses, nil
+
+	p.written, p.answers = g, last.Responses[len(last.Responses)-len(g.reads):]
+	return nil, nil
+}
+
+// transactionOf gives p.holding the value and the keys of a grant, and returns the transaction that writes them and applies ops.
+func (p *grantRequest) transactionOf(g *grant, ops ...clientv3.Op) txn.Txn {
+	h := p.holding
+	h.value = cmp.Or(g.value, p.value)
+	if h.unanswered == 0 { // else an unanswered try may have put the former keys
+		h.relatedKeys = nil
+	}
+
+	puts := p.holderPuts(h.key)
+	if g.extraKey != "" {
+		h.alsoRemove(g.extraKey)
+		puts = append(puts, p.holderPuts(g.extraKey)...)
+	}
+	return txn.Txn{If: slices.Clip(g.when), Then: slices.Concat(g.puts, ops, puts, g.reads)}
 }
 
 // writeAsWaiter writes the grant of a request that is in the queue, and deletes its key there.

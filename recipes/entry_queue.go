@@ -16,8 +16,8 @@ type waitQueue interface {
 	reads(e *entry) []clientv3.Op
 	// ahead returns the entry directly ahead of e, or nil. resp begins with the answers to reads.
 	ahead(ctx context.Context, e *entry, resp *clientv3.TxnResponse) (*predecessor, error)
-	// free returns ErrLocked, or conditions under which a try enters the queue. Only ahead proves that it is first.
-	free(ctx context.Context, e *entry) ([]clientv3.Cmp, error)
+	// prefixes returns those of all keys that an entry in our own layout may have to wait for.
+	prefixes() []string
 	// ownPrefix returns the prefix below which an entry waits for every older key.
 	ownPrefix() string
 	// isPlain reports whether those keys are the whole queue. Then a comparison or a turn proves that an entry is first.
@@ -53,9 +53,7 @@ func (l prefixQueue) ahead(_ context.Context, e *entry, resp *clientv3.TxnRespon
 	return nil, nil
 }
 
-func (l prefixQueue) free(context.Context, *entry) ([]clientv3.Cmp, error) {
-	return []clientv3.Cmp{txn.Absent(string(l)).WithPrefix()}, nil
-}
+func (l prefixQueue) prefixes() []string { return []string{string(l)} }
 
 func (l prefixQueue) ownPrefix() string { return string(l) }
 

@@ -31,20 +31,35 @@ type waiter struct {
 	waits  bool           // whether Notify was told so
 
 	// For a guessed layout: see layout_guess.go.
+	isGuess    bool
 	deniedKey  string     // if it is not "", w may enter only if its user may not write this key
 	otherKinds *kindQuery // if it is not nil, the creation includes its reads
 }
 
-// enter is enqueue with the best committer for a lock. Call settle next.
+// enter puts a lock's waiter into its queue, and returns the entry directly ahead. Call settle next.
 func (w *waiter) enter(ctx context.Context, how waitMode) (*predecessor, error) {
-	commit := w.commit
-	switch {
-	case w.deniedKey != "":
-		commit = w.commitAsFallback
-	case how == mayWait && w.mayWaitInCreation():
+	commit := w.committer(w.deniedKey)
+	if w.takesFastPath(how) {
+		if isFirst, err := w.enterIfUnused(ctx, commit); isFirst || err != nil {
+			return nil, err
+		}
+	}
+
+	if how == mayWait && w.deniedKey == "" && w.mayWaitInCreation() {
 		commit = w.untilTurn
 	}
 	return w.enqueue(ctx, how, commit)
+}
+
+// takesFastPath reports whether the fast path is worth the commit that it wastes if the lock is in use.
+func (w *waiter) takesFastPath(how waitMode) bool {
+	if w.revision != 0 { // find has seen it in the queue
+		return false
+	}
+
+	// The ordinary path enters with one request too, which is all that a session needs for its first lock. But a try must read first.
+	isSimpleTry := how == tryOnly && w.queue.isPlain()
+	return (w.isGuess || isSimpleTry) && w.isLikelyUnused()
 }
 
 // enqueue enters the queue and returns the entry directly ahead, nil if there is none. A try enters only an empty queue, and
@@ -52,7 +67,7 @@ func (w *waiter) enter(ctx context.Context, how waitMode) (*predecessor, error) 
 func (w *waiter) enqueue(ctx context.Context, how waitMode, commit committer) (*predecessor, error) {
 	ahead, err := w.findOrCreate(ctx, how, commit)
 	if ahead != nil && how == tryOnly {
-		return nil, ErrLocked // a named attempt waits already, or a key in etcd's layout came after the read of free
+		return nil, ErrLocked // a named attempt waits already, or a key in etcd's layout came after the read of conditionsOfTry
 	}
 	return ahead, err
 }
@@ -66,7 +81,7 @@ func (w *waiter) findOrCreate(ctx context.Context, how waitMode, commit committe
 	for {
 		t := txn.Txn{If: w.when, Then: slices.Concat(w.queue.reads(w.entry), w.puts, w.otherKinds.ops())}
 		if how == tryOnly {
-			if t.If, err = w.queue.free(ctx, w.entry); err != nil {
+			if t.If, err = w.conditionsOfTry(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -86,12 +101,33 @@ func (w *waiter) findOrCreate(ctx context.Context, how waitMode, commit committe
 	}
 }
 
+// conditionsOfTry returns ErrLocked if the queue is not empty. Otherwise it returns conditions under which a try enters. Only
+// ahead proves afterwards that it is first: no condition covers etcd's queue, because that range also has data, and the
+// condition would never hold while somebody keeps writing there.
+func (w *waiter) conditionsOfTry(ctx context.Context) ([]clientv3.Cmp, error) {
+	resp, err := w.session.store.read(ctx, w.queue.reads(w.entry)...)
+	if err != nil {
+		return nil, err
+	}
+	ahead, err := w.queue.ahead(ctx, w.entry, resp)
+	if err != nil {
+		return nil, err
+	}
+	if ahead != nil {
+		return nil, ErrLocked
+	}
+
+	own := w.queue.ownPrefix()
+	if own == "" {
+		return nil, nil
+	}
+	return []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(own).WithPrefix(), "<", resp.Header.Revision+1)}, nil
+}
+
 // prepareRetry follows a creation whose conditions have not held. It returns nil if another one may succeed.
 func (w *waiter) prepareRetry(ctx context.Context, how waitMode) error {
 	switch {
-	case how == tryOnly && w.queue.isPlain():
-		return ErrLocked
-	case how == tryOnly: // another entry came after the read of free
+	case how == tryOnly: // another entry came after the read of conditionsOfTry
 		return nil
 	case w.session.kind.hasOneAttempt() && w.hasSecondKey():
 		// An earlier hold of this lease lost only its key in etcd's layout. Delete its other key.
@@ -132,7 +168,7 @@ func (w *waiter) ahead(ctx context.Context) (*predecessor, error) {
 // the caller's context, and with w.
 func (w *waiter) settle(ctx, callCtx context.Context, ahead *predecessor, err error) error {
 	if err == nil || errors.Is(err, ErrLocked) {
-		w.warn(ctx, w.otherKinds)
+		w.warn(ctx, w.otherKinds, 0)
 	}
 	if err == nil {
 		err = w.becomeFirst(ctx, ahead)

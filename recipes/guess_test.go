@@ -3,7 +3,6 @@ package recipes
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -100,10 +99,7 @@ func (s *shop) onNextEnqueue(fault txnFault) {
 // chargeLock compares the requests of one call with a row of COSTS.md, and returns the call's session.
 func (s *shop) chargeLock(row string, commits, reads int64) (session *Session) {
 	s.Helper()
-	docs, err := os.ReadFile("COSTS.md")
-	testenv.Must(s, err)
-
-	cost := &expectedCost{s.fixture, s.calls, string(docs)}
+	cost := s.cost()
 	cost.charge(row, commits, reads, func() error {
 		return s.withLock(cost.Context(), func(h *Hold) { session = h.entry.session })
 	})
@@ -210,7 +206,7 @@ func TestGuessedLockWarnsOfAnotherKind(t *testing.T) {
 	testenv.Must(t, second(NewElection(openSession(t, s.root, 60), shopLock, nil).Campaign(t.Context(), "v")))
 
 	var warnings []string
-	for text := range stateOf[toldWarnings](s.chargeLock("`WithLock`, free", 2, 0)).Range {
+	for text := range stateOf[toldWarnings](s.chargeLock("`WithLock`, free, after the fast path has failed", 3, 0)).Range {
 		warnings = append(warnings, text.(string))
 	}
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "beside the "+electionKind) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -79,6 +80,9 @@ type runRequest struct {
 	jobrecord.Request
 	tolerance time.Duration // within which two scheduled times count as the same
 	recordBy  time.Time     // when to give up recording a finished run; zero if only contexts.ForRelease limits that
+
+	// readWithLock has the answers to jobrecord.RecordReads if the transaction that has granted the lock has made them.
+	readWithLock []*pb.ResponseOp
 }
 
 func (h *Hold) canRunJobs() bool {
@@ -128,7 +132,7 @@ func (e *entry) noteInterruption(ctx context.Context, h jobrecord.History) {
 func (e *entry) beginIfDue(ctx context.Context, r *runRequest) (*jobrecord.History, error) {
 	var begun jobrecord.History
 	for {
-		record, err := jobrecord.ReadRecord(ctx, e.read, e.path)
+		record, err := e.readRecord(ctx, r)
 		if err != nil {
 			return nil, err
 		}
@@ -158,6 +162,16 @@ func (e *entry) beginIfDue(ctx context.Context, r *runRequest) (*jobrecord.Histo
 			return &begun, nil
 		}
 	}
+}
+
+// readRecord reads the record of the job. The first time, it may be the one that came with the lock.
+func (e *entry) readRecord(ctx context.Context, r *runRequest) (jobrecord.Record, error) {
+	answers := r.readWithLock
+	r.readWithLock = nil
+	if len(answers) > 0 {
+		return jobrecord.RecordIn(e.path, answers)
+	}
+	return jobrecord.ReadRecord(ctx, e.read, e.path)
 }
 
 // isDue reports whether the job has not run for the scheduled time.

@@ -30,8 +30,9 @@ type layout interface {
 	// tombstone returns the key that stops a late creation of e, or "" if there can be none.
 	tombstone(e *entry) string
 
-	// onlyIfNew adds conditions to the creation of e, and to its Else the reads for recognize.
-	onlyIfNew(e *entry, t txn.Txn) txn.Txn
+	// ifNew appends the further conditions of a creation of e, and appendReads the reads that tell which has failed.
+	ifNew(e *entry, conditions []clientv3.Cmp) []clientv3.Cmp
+	appendReads(e *entry, reads []clientv3.Op) []clientv3.Op
 	// recognize returns the error of a creation that has changed nothing, or nil. found is e's key, if that exists.
 	recognize(e *entry, found *mvccpb.KeyValue, answers []*pb.ResponseOp) error
 
@@ -59,11 +60,12 @@ func (ownLayout) checkSession(s *Session) error { return s.epoch.denied }
 func (ownLayout) ownKey(e *entry) string        { return e.key }
 func (ownLayout) tombstone(e *entry) string     { return keys.Tombstone(e.path, e.attempt()) }
 
-func (l ownLayout) onlyIfNew(e *entry, t txn.Txn) txn.Txn {
-	tombstone := l.tombstone(e)
-	t.If = append(t.If, txn.Absent(tombstone), e.session.epoch.Unchanged())
-	t.Else = append(t.Else, clientv3.OpGet(tombstone, clientv3.WithKeysOnly()), clientv3.OpGet(EpochKey))
-	return t
+func (l ownLayout) ifNew(e *entry, conditions []clientv3.Cmp) []clientv3.Cmp {
+	return append(conditions, txn.Absent(l.tombstone(e)), e.session.epoch.Unchanged())
+}
+
+func (l ownLayout) appendReads(e *entry, reads []clientv3.Op) []clientv3.Op {
+	return append(reads, clientv3.OpGet(l.tombstone(e), clientv3.WithKeysOnly()), clientv3.OpGet(EpochKey))
 }
 
 func (ownLayout) recognize(e *entry, found *mvccpb.KeyValue, answers []*pb.ResponseOp) error {
@@ -97,12 +99,18 @@ func (etcdLayout) checkSession(*Session) error { return nil }
 func (etcdLayout) ownKey(e *entry) string      { return e.mirror }
 func (etcdLayout) tombstone(*entry) string     { return "" }
 
-func (etcdLayout) onlyIfNew(e *entry, t txn.Txn) txn.Txn {
-	if e.mirror != "" {
-		t.If = append(t.If, txn.Absent(e.mirror))
-		t.Else = append(t.Else, clientv3.OpGet(e.mirror, clientv3.WithKeysOnly()))
+func (etcdLayout) ifNew(e *entry, conditions []clientv3.Cmp) []clientv3.Cmp {
+	if e.mirror == "" {
+		return conditions
 	}
-	return t
+	return append(conditions, txn.Absent(e.mirror))
+}
+
+func (etcdLayout) appendReads(e *entry, reads []clientv3.Op) []clientv3.Op {
+	if e.mirror == "" {
+		return reads
+	}
+	return append(reads, clientv3.OpGet(e.mirror, clientv3.WithKeysOnly()))
 }
 
 func (etcdLayout) recognize(e *entry, found *mvccpb.KeyValue, answers []*pb.ResponseOp) error {

@@ -28,12 +28,14 @@ import (
 // Each try of the request is such a call. So a try that finds the key of an earlier one, whose reply was lost, has checked
 // the permission again. After a refusal, the attempt is abandoned with whatever it may have written, and a new one begins in
 // InPermittedLayout. A refusal never chooses a layout itself: the user may only lack the permission for the warning's reads.
+//
+// The fast path of an election guesses in the same way whether its user may write the leader key.
 
 // guessPause is how long a session does not guess after a wrong guess. So guesses waste few requests if its names have
 // different permissions, or if the members have not been upgraded yet.
 const guessPause = time.Minute
 
-// layoutGuess is what a session remembers of its locks.
+// layoutGuess is what a session remembers of its locks and elections.
 type layoutGuess struct {
 	mu          sync.Mutex
 	last        *Layout // nil before the first lock
@@ -62,12 +64,17 @@ func (g *layoutGuess) pause(now time.Time) {
 	g.pausedUntil = now.Add(guessPause)
 }
 
+// likelyLayout returns the session's guess, if it has one that its store can check.
+func likelyLayout(s *Session) (_ Layout, ok bool) {
+	layout, ok := stateOf[layoutGuess](s).next(time.Now())
+	canBeChecked := layout == LayoutBoth || mayCommitFallbacks(s)
+	return layout, ok && canBeChecked
+}
+
 // inLikelyLayout is inPermittedLayout, but it tries the session's guess first.
 func (l *lock) inLikelyLayout(enter func(in *lock) error) error {
 	guess := stateOf[layoutGuess](l.session)
-	layout, ok := guess.next(time.Now())
-	canBeChecked := layout == LayoutBoth || mayCommitFallbacks(l.session)
-	if ok && canBeChecked {
+	if layout, ok := likelyLayout(l.session); ok {
 		guessed := l.in(layout)
 		guessed.isGuess = true
 		if err := enter(guessed); !isWrongGuess(err) {
@@ -96,11 +103,16 @@ func isWrongGuess(err error) bool {
 	return kind == storeerr.Denied || kind == storeerr.Rejected || kind == storeerr.Unsupported
 }
 
-// commitAsFallback is the committer of a waiter that has a deniedKey. It treats a silent member as commit does.
-func (w *waiter) commitAsFallback(ctx context.Context, t txn.Txn) (reply, error) {
-	client := w.session.client
-	fallbacks := fallbackKV{service: coordv1.NewFallbacksClient(client.ActiveConnection()), deniedKey: w.deniedKey}
-	return w.commitThrough(ctx, clientv3.NewKVFromKVClient(fallbacks, client), t)
+// committer returns e.commit or, unless deniedKey is "", a committer that needs the user to be denied that key.
+func (e *entry) committer(deniedKey string) committer {
+	if deniedKey == "" {
+		return e.commit
+	}
+	return func(ctx context.Context, t txn.Txn) (reply, error) {
+		client := e.session.client
+		fallbacks := fallbackKV{service: coordv1.NewFallbacksClient(client.ActiveConnection()), deniedKey: deniedKey}
+		return e.commitThrough(ctx, clientv3.NewKVFromKVClient(fallbacks, client), t)
+	}
 }
 
 // fallbackKV is a KVClient that sends transactions to coord.v1.Fallbacks.

@@ -105,6 +105,7 @@ func (l *lock) newWaiter(mode fence.Mode) *waiter {
 	}
 
 	// The request that tries a guess also checks it, and saves the read for the warning.
+	w.isGuess = l.isGuess
 	if l.isGuess && l.session.options.Warn != nil {
 		w.otherKinds = l.otherKinds()
 	}

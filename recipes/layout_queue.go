@@ -21,6 +21,8 @@ type etcdQueue struct {
 	skipsLocks bool // it does not wait for the mirrors of our locks
 }
 
+func (l etcdQueue) prefixes() []string { return []string{string(l.Own), l.Path} }
+
 func (l etcdQueue) isPlain() bool { return false }
 
 // length counts only our own queue, and only for an entry that needs no watch of its mirror.
@@ -125,24 +127,4 @@ func (l etcdQueue) newestInPage(ctx context.Context, read txn.Reader, e *entry, 
 		}
 	}
 	return nil, nil
-}
-
-// free reads the queues first, because the range of etcd's queue also has data and the keys of locks with longer names.
-// For the same reason no condition covers that range: it would never hold while somebody keeps writing there.
-func (l etcdQueue) free(ctx context.Context, e *entry) ([]clientv3.Cmp, error) {
-	resp, err := e.session.store.read(ctx, l.reads(e)...)
-	if err != nil {
-		return nil, err
-	}
-	ahead, err := l.ahead(ctx, e, resp)
-	if err != nil {
-		return nil, err
-	}
-	if ahead != nil {
-		return nil, ErrLocked
-	}
-	if l.Own == "" {
-		return nil, nil
-	}
-	return []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(string(l.Own)).WithPrefix(), "<", resp.Header.Revision+1)}, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/jobrecord"
+	"github.com/coordd/coordd/recipes/internal/keys"
 )
 
 // Locker is for giving options to [WithLock], [WithSemaphore], [Lead], [RunOnce] and [Share]. Those functions are the methods
@@ -126,7 +127,15 @@ func (l Locker) RunOnce(
 		ran, err = h.runIfDue(ctx, request, func(ctx context.Context) error { return f(ctx, h.Token()) })
 		return err
 	}
-	err = l.holdOnce(ctx, client, target{lockKind, name}, l.lockAcquirer(name), run)
+	acquire := func(ctx context.Context, s *Session, o *callOptions, how waitMode) (*Hold, error) {
+		path, _ := keys.Path(DefaultLockPrefix, name) // an invalid name is the error of the lock
+		o.reads = jobrecord.RecordReads(path)
+		hold, err := l.lockAcquirer(name)(ctx, s, o, how)
+		request.readWithLock = o.answers
+		return hold, err
+	}
+
+	err = l.holdOnce(ctx, client, target{lockKind, name}, acquire, run)
 	return ran, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/recipes/fence"
@@ -32,6 +33,10 @@ type callOptions struct {
 	onLoss   func() // is called when a try goes on although the store has given several grants to others
 
 	reportsHold bool // the call reports its hold itself, so SessionOptions.Notify need not hear of it
+
+	// reads are what the caller will need once it has the lock. If the fast path has performed them, it sets answers.
+	reads   []clientv3.Op
+	answers []*pb.ResponseOp
 
 	// For the locks of Share.
 	shards int            // the count that the entry carries

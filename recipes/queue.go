@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -64,6 +65,8 @@ type Queue struct {
 	retryDelay time.Duration
 	maxClaims  int64
 	failedTo   *Queue // nil without maxClaims
+
+	lastPut atomic.Pointer[putEnd] // only a hint: see queue_put.go
 }
 
 // NewQueue returns the queue with this name; nil options mean defaults. See NewMutex for names and errors.
@@ -134,7 +137,7 @@ func (q *Queue) claim(ctx context.Context, how waitMode) (*Delivery, error) {
 	p.holding.alsoRemove(claims.claimOf(granted.Item))
 	d := &Delivery{Hold: newHold(p.holding, fence.Exclusive, p.holding.revision, nil), queue: q, Item: granted.Item, claiming: ctx, uncounted: claims.uncounted}
 	d.token, d.remove = d.slotToken(granted.Item), d.requeue
-	if err := d.fetch(ctx); err != nil {
+	if err := d.fetch(ctx, p.answers); err != nil {
 		p.holding.abandon()
 		return nil, q.failed(err)
 	}
@@ -197,9 +200,10 @@ func (a *itemGranter) decide(read []*pb.ResponseOp, _ queuePosition) (*grant, er
 		who.Item = string(kv.Key[len(a.path+keys.ItemsDir):])
 		if !claimed[who.Item] {
 			g := &grant{
-				when:     []clientv3.Cmp{txn.Unchanged(kv), txn.Absent(a.path + keys.ClaimsDir + who.Item + "/").WithPrefix()},
+				when:     []clientv3.Cmp{txn.Unchanged(kv), txn.NoneBelow(a.path + keys.ClaimsDir + who.Item + "/")},
 				value:    who.String(),
 				extraKey: a.claimOf(who.Item),
+				reads:    []clientv3.Op{clientv3.OpGet(string(kv.Key))},
 			}
 			if !a.uncounted { // the item's version counts the claims
 				g.puts = []clientv3.Op{clientv3.OpPut(string(kv.Key), "", clientv3.WithIgnoreValue())}

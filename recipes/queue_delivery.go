@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
@@ -34,13 +35,18 @@ type Delivery struct {
 	uncounted bool            // the item's version lacks this claim
 }
 
-// fetch reads the item, which does not change while it is claimed.
-func (d *Delivery) fetch(ctx context.Context) error {
-	resp, err := d.entry.read(ctx, clientv3.OpGet(d.queue.path+keys.ItemsDir+d.Item))
-	if err != nil {
-		return err
+// fetch takes the item from the answers of its grant. If that reply was lost, it reads the item, which does not change while
+// it is claimed.
+func (d *Delivery) fetch(ctx context.Context, answers []*pb.ResponseOp) error {
+	if len(answers) == 0 {
+		resp, err := d.entry.read(ctx, clientv3.OpGet(d.queue.path+keys.ItemsDir+d.Item))
+		if err != nil {
+			return err
+		}
+		answers = resp.Responses
 	}
-	item := txn.Key(resp, 0)
+
+	item := txn.First(answers)
 	if item == nil {
 		return fmt.Errorf("item %s: %w", d.Item, ErrKeyDeleted)
 	}

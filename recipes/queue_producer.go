@@ -97,7 +97,11 @@ func (p *producer) splitOrFail(refusal error) {
 
 // race puts one batch, against the producers of other clients.
 func (p *producer) race(ctx context.Context, q *Queue) error {
-	var end *queueEnd // from the answer to a lost race
+	var end *queueEnd       // from the last Put, or from the answer to a lost race
+	if p.ambiguous == nil { // only a read can settle that
+		end = q.takeEnd()
+	}
+
 	roundTrip := maxRacePause
 	for losses := 1; ; losses++ {
 		sent := time.Now()
@@ -105,6 +109,9 @@ func (p *producer) race(ctx context.Context, q *Queue) error {
 			end, err = p.try(ctx, q, end)
 			return err
 		})
+		if losses > 1 { // with rivals, the next Put had better read
+			q.takeEnd()
+		}
 		if err != nil || end == nil {
 			return err
 		}
@@ -158,6 +165,7 @@ func (p *producer) try(ctx context.Context, q *Queue, end *queueEnd) (moved *que
 	if !resp.Succeeded {
 		return &queueEnd{txn.Key(resp, 0), resp.Header.Revision}, nil
 	}
+	q.keepEnd(next, resp.Header.Revision)
 	p.finish(next, nil)
 	return nil, nil
 }

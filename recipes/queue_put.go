@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -15,7 +16,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
-// Put appends an item of at most MaxValueBytes, with one read and one commit, and returns its name in the queue. It retries
+// Put appends an item of at most MaxValueBytes, with one commit and at most one read, and returns its name in the queue. It retries
 // transient failures until ctx ends, and puts the item only once. After ErrInDoubt, and when ctx ends, the item may have been put.
 //
 // Calls with the same client queue inside the process, and up to 50 of them share one commit. Separate processes race for the
@@ -84,15 +85,41 @@ type newItem struct{ name, value string }
 // appendTxn is a transaction that puts items at the end of a queue, unless another one comes first.
 type appendTxn struct {
 	txn.Txn
-	items []string // their names in the queue
-	last  int64    // the mod revision of keys.Last that it compares
-	read  int64    // the revision at which keys.Last had that
+	items  []string // their names in the queue
+	number string   // of the last of them
+	last   int64    // the mod revision of keys.Last that it compares
+	read   int64    // the revision at which keys.Last had that
 }
 
 // queueEnd is the answer to a read of keys.Last.
 type queueEnd struct {
 	last     *mvccpb.KeyValue // nil in a new queue
 	revision int64
+}
+
+// putEnd is the end of the queue after a Put that has had no rival. It saves the next Put its read. That one compares the end
+// like any other, so a wrong hint only loses a race.
+type putEnd struct {
+	queueEnd
+	at time.Time
+}
+
+// maxEndAge keeps a putEnd as fresh as a slow read. After a lost reply, wasPut needs the history since then.
+const maxEndAge = time.Second
+
+// takeEnd returns the end after the last Put, once, or nil.
+func (q *Queue) takeEnd() *queueEnd {
+	end := q.lastPut.Swap(nil)
+	if end == nil || time.Since(end.at) > maxEndAge {
+		return nil
+	}
+	return &end.queueEnd
+}
+
+// keepEnd notes the end after a transaction that has succeeded at a revision.
+func (q *Queue) keepEnd(applied *appendTxn, revision int64) {
+	last := &mvccpb.KeyValue{Key: []byte(q.path + keys.Last), Value: []byte(applied.number), ModRevision: revision}
+	q.lastPut.Store(&putEnd{queueEnd{last, revision}, time.Now()})
 }
 
 func (q *Queue) readEnd(ctx context.Context) (*queueEnd, error) {
@@ -127,7 +154,8 @@ func (q *Queue) appendAt(end *queueEnd, items ...newItem) (_ *appendTxn, err err
 	}
 
 	a.If = []clientv3.Cmp{txn.ModifiedAt(q.path+keys.Last, a.last)}
-	a.Then = []clientv3.Op{clientv3.OpPut(q.path+keys.Last, strconv.FormatUint(number+uint64(len(items)), 10))}
+	a.number = strconv.FormatUint(number+uint64(len(items)), 10)
+	a.Then = []clientv3.Op{clientv3.OpPut(q.path+keys.Last, a.number)}
 	for _, item := range items {
 		number++
 		name := fmt.Sprintf("%020d-%s", number, item.name)

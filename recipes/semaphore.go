@@ -107,7 +107,7 @@ func (s *Semaphore) acquire(ctx context.Context, weight int64, how waitMode) (*H
 	if s.limit > 0 {
 		p.limited = &limitedRequest{semaphore: s, request: request}
 	}
-	if err := p.acquire(ctx, how); err != nil {
+	if err := p.acquireBy(ctx, func(ctx context.Context) error { return granter.obtain(ctx, p, how) }); err != nil {
 		return nil, err
 	}
 	hold, err := newSlotHold(p.holding, granter.differs)
@@ -172,6 +172,23 @@ type slotGranter struct {
 	try        bool // the caller does not enter the queue, and must leave enough for all who are in it
 	allHolders bool // read all holders
 	queue      bool // read the queue: there is space for others too
+}
+
+// obtain is p.obtain after the fast path. That needs a caller who knows the limit, so that it can compare it instead of reading it.
+func (a *slotGranter) obtain(ctx context.Context, p *grantRequest, how waitMode) error {
+	if a.who.Weight+a.nested > a.limit {
+		return p.obtain(ctx, how)
+	}
+
+	who := a.who
+	taken := assignSlots(&who, nil)
+	hasLimit := clientv3.Compare(clientv3.Value(a.path+keys.Limit), "=", strconv.FormatInt(a.limit, 10))
+	first := &grant{when: []clientv3.Cmp{hasLimit}, value: who.String()}
+
+	if err := p.grantIfUnused(ctx, first.withTaken(a.path, taken), ""); err != nil || p.granted() {
+		return err
+	}
+	return p.obtain(ctx, how)
 }
 
 func (a *slotGranter) reads() []clientv3.Op {

@@ -54,6 +54,14 @@ func (r *limitedRequest) see(read []*pb.ResponseOp) {
 	}
 }
 
+// stored returns the stored limit that the request has last seen, or 0. r may be nil.
+func (r *limitedRequest) stored() int64 {
+	if r == nil {
+		return 0
+	}
+	return r.seen.stored
+}
+
 // fill sets the value with which w enters the queue. r may be nil.
 func (r *limitedRequest) fill(w *waiter) error {
 	if r == nil {

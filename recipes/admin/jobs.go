@@ -102,7 +102,7 @@ func ForgetJob(ctx context.Context, kv clientv3.KV, name string) error {
 		return err
 	}
 	// It is sent once: a late copy could delete the record of the next run.
-	resp, err := kv.Txn(ctx).If(txn.Absent(path + keys.QueueDir).WithPrefix()).Then(txn.DeletePrefixes(path + keys.Ran)...).Commit()
+	resp, err := kv.Txn(ctx).If(txn.NoneBelow(path + keys.QueueDir)).Then(txn.DeletePrefixes(path + keys.Ran)...).Commit()
 	switch {
 	case err != nil:
 		return fmt.Errorf("recipes: forget the job %q: %w", name, err)

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -36,9 +37,26 @@ func (r Record) Exists() bool { return cmp.Or(r.Ran, r.Begun, r.History, r.extra
 
 // ReadRecord reads the record of the job at a path.
 func ReadRecord(ctx context.Context, read txn.Reader, path string) (Record, error) {
-	kvs, err := txn.ReadKeys(ctx, read, recordKeys(path), 0)
+	resp, err := read(ctx, RecordReads(path)...)
 	if err != nil {
 		return Record{}, fmt.Errorf("recipes: last run of %s: %w", path, err)
+	}
+	return RecordIn(path, resp.Responses)
+}
+
+// RecordReads returns the reads for RecordIn.
+func RecordReads(path string) (reads []clientv3.Op) {
+	for _, key := range recordKeys(path) {
+		reads = append(reads, clientv3.OpGet(key))
+	}
+	return reads
+}
+
+// RecordIn returns the record in the answers to RecordReads.
+func RecordIn(path string, answers []*pb.ResponseOp) (Record, error) {
+	var kvs []*mvccpb.KeyValue
+	for _, answer := range answers {
+		kvs = append(kvs, answer.GetResponseRange().GetKvs()...)
 	}
 	return newRecord(path, indexByKey(kvs))
 }

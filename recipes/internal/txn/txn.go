@@ -57,7 +57,16 @@ func Absent(key string) clientv3.Cmp { return CreatedAt(key, 0) }
 
 // CreatedAt compares the create revision of a key.
 func CreatedAt(key string, revision int64) clientv3.Cmp {
-	return clientv3.Compare(clientv3.CreateRevision(key), "=", revision)
+	c := clientv3.CreateRevision(key) // its result is "equal"; clientv3.Compare would copy it to say so
+	c.GetCompare().TargetUnion = &pb.Compare_CreateRevision{CreateRevision: revision}
+	return c
+}
+
+// NoneBelow compares that no key has a prefix.
+func NoneBelow(prefix string) clientv3.Cmp {
+	c := Absent(prefix)
+	c.GetCompare().RangeEnd = []byte(clientv3.GetPrefixRangeEnd(prefix))
+	return c
 }
 
 // ModifiedAt compares the mod revision of a key; 0 means that the key does not exist.
