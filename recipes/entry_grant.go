@@ -303,10 +303,14 @@ func (p *grantRequest) awaitFirst(ctx, callCtx context.Context, ahead *predecess
 	return err
 }
 
+// firstWatchDelay delays the watch of the first waiter's own key, so that a quick handover needs none. That waiter notices a
+// grant by another client anyway, in the range that it follows. Only a break is seen later.
+const firstWatchDelay = 100 * time.Millisecond
+
 // grantAsFirst waits, as the first in the queue, until the request is granted. A grant deletes the position in the queue,
 // which ends ctx, so the requests that grant use callCtx.
 func (p *grantRequest) grantAsFirst(ctx, callCtx context.Context) error {
-	p.waiting.watchOwn(p.waiting.revision, ownWatchDelay)
+	p.waiting.watchOwn(p.waiting.revision, firstWatchDelay)
 	poll := func(ctx context.Context) (revision int64, granted bool, err error) {
 		for err == nil && !p.granted() {
 			var g *grant
@@ -319,10 +323,16 @@ func (p *grantRequest) grantAsFirst(ctx, callCtx context.Context) error {
 		}
 		return revision, p.granted(), err
 	}
-	if _, granted, err := poll(ctx); granted || err != nil {
+
+	revision, granted, err := poll(ctx)
+	if granted || err != nil {
 		return err
 	}
+
 	from, to := p.granter.freed()
+	if p.session.store.isCoordd.Load() {
+		return p.session.watches.FollowSince(ctx, revision, from, poll, clientv3.WithRange(to))
+	}
 	return p.session.watches.Follow(ctx, from, poll, nil, clientv3.WithRange(to))
 }
 

@@ -72,7 +72,7 @@ func run(t *experiment.T) {
 	}
 	b.etcd.duration = b.coordd.duration
 	setups := append([]setup{
-		headlineSetup(), production(b.shrink), lockClientSetup(*released), distantLockSetup(*released), equalWorkSetup(b.shrink),
+		headlineSetup(), goRecipeSetup(), production(b.shrink), lockClientSetup(*released), distantLockSetup(*released), equalWorkSetup(b.shrink),
 		memorySetup(b.shrink), diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink),
 	}, plainSetups(b.shrink)...)
 	switch {

@@ -24,6 +24,23 @@ func (s *Streams) Follow(ctx context.Context, key string, poll Poll, apply Apply
 	return s.FollowWatch(ctx, s.Await(ctx, key, opts...), poll, apply)
 }
 
+// FollowSince is Follow for a caller that has just polled, at a revision. Its watch starts there, which saves a poll. Use it only
+// on coordd, where such a watch starts at once.
+func (s *Streams) FollowSince(ctx context.Context, polled int64, key string, poll Poll, opts ...clientv3.OpOption) (err error) {
+	var done bool
+	for resp := range s.Await(ctx, key, append(slices.Clip(opts), clientv3.WithRev(polled+1))...) {
+		if len(After(polled, resp.Events)) == 0 {
+			continue
+		}
+		if polled, done, err = poll(ctx); done || err != nil {
+			return err
+		}
+	}
+
+	// The watch has broken, perhaps because its revision is compacted.
+	return s.Follow(ctx, key, poll, nil, opts...)
+}
+
 // FollowWatch is Follow for any watch. Each iteration over the watch begins it again.
 func (s *Streams) FollowWatch(ctx context.Context, watch iter.Seq[clientv3.WatchResponse], poll Poll, apply Apply) (err error) {
 	var polled int64
