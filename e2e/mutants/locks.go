@@ -109,7 +109,7 @@ var locks = []mutant{
 		edit{"recipes/internal/watch/watch.go", `created.GetRevision() < s.Settled.Load()`, `false`}),
 	mutate("locks/turn-at-frozen-member", "a free lock stays unused while its waiter's call is at a frozen member",
 		test{unitTest, "./recipes/internal/seeded", "TestWaiterLeavesAFrozenMember"},
-		edit{"recipes/entry_turn.go", `clientv3.WithRequireLeader(ctx), w.session.store.timeout())`, `ctx, time.Minute)`},
+		edit{"recipes/entry_turn.go", `clientv3.WithRequireLeader(ctx), w.session.store.timeout())`, `ctx, maxCheckInterval)`},
 		edit{"recipes/entry_turn.go", `<= maxCopies }`, `< -maxCopies }`}),
 	mutate("locks/hint-grants", "a lock in both layouts is granted at its turn in one of its queues",
 		test{unitTest, "./recipes", "TestTurnDoesNotPassAHolderInEtcdsLayout"},
