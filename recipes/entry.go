@@ -46,6 +46,8 @@ type entry struct {
 	creating     *createTxn  // the last of them, if the caller did not wait for its answer
 	watch        *time.Timer // begins the watch of the entry's own keys: see watchOwn
 
+	tombstoneValue string // set only by Attempt, which has an entry of its own
+
 	lastHeader    atomic.Pointer[pb.ResponseHeader] // of the store's latest reply about the entry
 	canceledEarly atomic.Int32                      // creations that commit has given up early
 	removing      atomic.Bool                       // whether an earlier removal may have been applied

@@ -46,7 +46,7 @@ func (e *entry) commitRemoval(ctx context.Context, t txn.Txn) (resp *clientv3.Tx
 	}
 
 	withTombstone := t
-	withTombstone.Then = append(slices.Clip(t.Then), e.session.put(e.tombstone(), ""))
+	withTombstone.Then = append(slices.Clip(t.Then), e.session.put(e.tombstone(), e.tombstoneValue))
 	resp, earlier, err = e.sendRemoval(coordv1.WithReserve(ctx), withTombstone)
 	if !coordv1.LacksSpace(err) {
 		if err == nil && resp.Succeeded {

@@ -43,13 +43,44 @@ func (a *Attempt) Release(ctx context.Context) (existed bool, err error) {
 	return was != Released && err == nil, err
 }
 
-// endCondition says whether Attempt.end removes a grant.
+// ReleaseIfHeld is Release if the attempt holds, and otherwise leaves it alone. true rests on a commit that has compared the
+// hold's keys and the epoch, so it is right even if the session's reads are outdated.
+func (a *Attempt) ReleaseIfHeld(ctx context.Context) (released bool, err error) {
+	was, err := a.end(ctx, onlyIfHeld)
+	return was == Holding, err
+}
+
+// HeldRevision returns the revision of the hold that Release or ReleaseIfHeld has ended, in any process. It is 0 if the attempt
+// has ended in another way. recorded is false if the attempt has no tombstone.
+func (a *Attempt) HeldRevision(ctx context.Context) (revision int64, recorded bool, err error) {
+	resp, err := a.of.query(ctx, "read the end of an attempt for", clientv3.OpGet(keys.Tombstone(a.of.path, a.of.attempt)))
+	if err != nil {
+		return 0, false, err
+	}
+
+	tombstone := txn.Key(resp, 0)
+	return keys.HeldRevision(string(tombstone.GetValue())), tombstone != nil, nil
+}
+
+// endCondition says in which states Attempt.end removes the attempt.
 type endCondition int
 
 const (
 	unlessHeld endCondition = iota
 	evenIfHeld
+	onlyIfHeld
 )
+
+func (c endCondition) allows(state State) bool {
+	switch c {
+	case unlessHeld:
+		return state != Holding
+	case onlyIfHeld:
+		return state == Holding
+	default:
+		return true
+	}
+}
 
 // foundAttempt is an attempt as a read has found it.
 type foundAttempt struct {
@@ -75,7 +106,7 @@ func (a *Attempt) end(ctx context.Context, when endCondition) (was State, err er
 			if err != nil {
 				return err
 			}
-			if was = seen.state; was == Holding && when == unlessHeld {
+			if was = seen.state; !when.allows(was) {
 				return nil
 			}
 			if removed, err = seen.removeIfUnchanged(ctx); err != nil {
@@ -94,6 +125,10 @@ func (a *Attempt) end(ctx context.Context, when endCondition) (was State, err er
 }
 
 func (s foundAttempt) removeIfUnchanged(ctx context.Context) (removed bool, err error) {
+	if s.state == Holding {
+		s.tombstoneValue = keys.HeldValue(s.revision)
+	}
+
 	err = s.session.store.repeat(ctx, func(ctx context.Context) error {
 		resp, _, err := s.commitRemoval(ctx, txn.Txn{If: s.still, Then: s.deletes()})
 		if storeerr.Is(err, rpctypes.ErrPermissionDenied) && s.state == Released && s.hasSecondKey() {
@@ -104,6 +139,15 @@ func (s foundAttempt) removeIfUnchanged(ctx context.Context) (removed bool, err 
 		return err
 	})
 	return removed, err
+}
+
+// isIntact compares that e still has the keys that it needs, in the epoch of its session.
+func isIntact(e *entry) []clientv3.Cmp {
+	conditions := []clientv3.Cmp{e.session.epoch.Unchanged()}
+	for _, key := range e.vitalKeys() {
+		conditions = append(conditions, txn.CreatedAt(key, e.revision))
+	}
+	return conditions
 }
 
 // lookAtGrant finds the attempt for a semaphore or an election. A grant writes the holder's key.
@@ -126,7 +170,7 @@ func (a *Attempt) lookAtGrant(ctx context.Context) (foundAttempt, error) {
 
 // lookAtHolder describes an attempt that has the holder's key. A pending candidate still waits.
 func lookAtHolder(ctx context.Context, h *entry) (foundAttempt, error) {
-	seen := foundAttempt{h, Holding, []clientv3.Cmp{h.guard()}}
+	seen := foundAttempt{h, Holding, isIntact(h)}
 	if h.what != electionKind {
 		return seen, nil
 	}
@@ -153,10 +197,10 @@ func (a *Attempt) lookAtLock(ctx context.Context) (foundAttempt, error) {
 			return nowhere, err
 		}
 	}
-	seen := foundAttempt{w.entry, Holding, []clientv3.Cmp{w.guard()}}
+	seen := foundAttempt{w.entry, Holding, isIntact(w.entry)}
 	switch ahead, err := w.ahead(ctx); {
 	case errors.Is(err, ErrKeyDeleted): // its key in the other layout may be the only one that is gone
-		seen.state = Released
+		seen.state, seen.still = Released, []clientv3.Cmp{w.guard()}
 	case err != nil:
 		return foundAttempt{}, err
 	case ahead != nil:

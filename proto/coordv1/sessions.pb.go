@@ -461,7 +461,7 @@ type AcquireRequest struct {
 	Session string                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
 	// attempt is any text of 1 to 128 bytes that is new for each acquisition of the session, such as a
 	// counter. An attempt that has ended leaves a small key until its session ends, and a session with
-	// 10,000 keys can begin no further one. So open a session for each piece of work.
+	// 10,000 keys can begin no further one. So open a new session after some hundred attempts.
 	Attempt string `protobuf:"bytes,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The name has 1 to 1,024 bytes.
 	//
@@ -675,9 +675,12 @@ type AcquireResponse struct {
 	State isAcquireResponse_State `protobuf_oneof:"state"`
 	// warnings say, for people, where the request disagrees with what is stored: the name is in use as
 	// another kind, or the semaphore has another limit. Each repetition has them again.
-	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// release_reports comes with a grant if all members seem to know held_revision of Release. Without
+	// it, a client that must know whether its hold has lasted calls Renew before Release.
+	ReleaseReports bool `protobuf:"varint,4,opt,name=release_reports,json=releaseReports,proto3" json:"release_reports,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AcquireResponse) Reset() {
@@ -740,6 +743,13 @@ func (x *AcquireResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *AcquireResponse) GetReleaseReports() bool {
+	if x != nil {
+		return x.ReleaseReports
+	}
+	return false
 }
 
 type isAcquireResponse_State interface {
@@ -895,7 +905,12 @@ func (*ReleaseAttemptRequest_Election) isReleaseAttemptRequest_Name() {}
 type ReleaseAttemptResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// released says that the attempt held or waited until this call.
-	Released      bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
+	Released bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
+	// held_revision is the create_revision of the grant that the attempt held when Release ended it,
+	// or else 0. So the hold has lasted if that is the revision of its grant. Unlike released, it is
+	// the same in each repetition. It is absent if the store has no space to record the end, and from
+	// members of earlier releases. Then a late Acquire may begin the attempt again: close the session.
+	HeldRevision  *int64 `protobuf:"varint,2,opt,name=held_revision,json=heldRevision,proto3,oneof" json:"held_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -935,6 +950,13 @@ func (x *ReleaseAttemptResponse) GetReleased() bool {
 		return x.Released
 	}
 	return false
+}
+
+func (x *ReleaseAttemptResponse) GetHeldRevision() int64 {
+	if x != nil && x.HeldRevision != nil {
+		return *x.HeldRevision
+	}
+	return 0
 }
 
 type RunRequest struct {
@@ -1143,11 +1165,12 @@ const file_coordv1_sessions_proto_rawDesc = "" +
 	"\x06reason\x18\f \x01(\tR\x06reason\x12\x1a\n" +
 	"\bidentity\x18\r \x01(\tR\bidentity\x12\x1e\n" +
 	"\vno_etcd_key\x18\x0e \x01(\bR\tnoEtcdKeyB\x06\n" +
-	"\x04name\"\x81\x01\n" +
+	"\x04name\"\xaa\x01\n" +
 	"\x0fAcquireResponse\x12-\n" +
 	"\agranted\x18\x01 \x01(\v2\x11.coord.v1.GrantedH\x00R\agranted\x12\x1a\n" +
 	"\awaiting\x18\x02 \x01(\bH\x00R\awaiting\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarningsB\a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12'\n" +
+	"\x0frelease_reports\x18\x04 \x01(\bR\x0ereleaseReportsB\a\n" +
 	"\x05state\"\xca\x01\n" +
 	"\x15ReleaseAttemptRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\tR\asession\x12\x18\n" +
@@ -1157,9 +1180,11 @@ const file_coordv1_sessions_proto_rawDesc = "" +
 	"sharedLock\x12\x1e\n" +
 	"\tsemaphore\x18\x05 \x01(\tH\x00R\tsemaphore\x12\x1c\n" +
 	"\belection\x18\x06 \x01(\tH\x00R\belectionB\x06\n" +
-	"\x04name\"4\n" +
+	"\x04name\"p\n" +
 	"\x16ReleaseAttemptResponse\x12\x1a\n" +
-	"\breleased\x18\x01 \x01(\bR\breleased\"\x85\x01\n" +
+	"\breleased\x18\x01 \x01(\bR\breleased\x12(\n" +
+	"\rheld_revision\x18\x02 \x01(\x03H\x00R\fheldRevision\x88\x01\x01B\x10\n" +
+	"\x0e_held_revision\"\x85\x01\n" +
 	"\n" +
 	"RunRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x12\n" +
@@ -1258,6 +1283,7 @@ func file_coordv1_sessions_proto_init() {
 		(*ReleaseAttemptRequest_Semaphore)(nil),
 		(*ReleaseAttemptRequest_Election)(nil),
 	}
+	file_coordv1_sessions_proto_msgTypes[11].OneofWrappers = []any{}
 	file_coordv1_sessions_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -73,8 +74,27 @@ func (v EntryValue) HasMirror() bool { return v.BothLayouts || v.Mirrored }
 // IsPending reports whether a key with AboutSuffix, which may be nil, is that of a pending candidate.
 func IsPending(about *mvccpb.KeyValue) bool { return ParseEntryValue(string(about.GetValue())).Pending }
 
-// Evicted is the value of a tombstone if somebody has broken the hold. Other tombstones are empty.
+// Evicted is the value of a tombstone if somebody has broken the hold. Other tombstones are empty, or come from HeldValue.
 const Evicted = "evicted"
+
+const heldPrefix = "held "
+
+// HeldValue returns the value of a tombstone that replaces the intact hold with this create revision.
+func HeldValue(revision int64) string { return heldPrefix + strconv.FormatInt(revision, 10) }
+
+// HeldRevision returns the revision in a value of HeldValue, and 0 for any other value.
+func HeldRevision(tombstone string) int64 {
+	digits, isHeld := strings.CutPrefix(tombstone, heldPrefix)
+	if !isHeld {
+		return 0
+	}
+
+	revision, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil {
+		return 0
+	}
+	return revision
+}
 
 // ClosedValue is the value of a closed barrier.
 type ClosedValue struct {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -103,8 +104,9 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 	if err != nil {
 		return nil, err
 	}
-	if s.isFull(id, c) {
-		return nil, errSessionFull
+	known, err := s.lookUp(id, c)
+	if err != nil {
+		return nil, err
 	}
 	c.noEtcdKey = s.leavesOutEtcdKey(r.GetNoEtcdKey())
 	wait := milliseconds(r.GetWaitMs())
@@ -119,9 +121,27 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 	options.Warn = func(warning error) {
 		response.Warnings = append(response.Warnings, strings.TrimPrefix(warning.Error(), "recipes: "))
 	}
-	return response, s.borrow(ctx, id, options, func(session *recipes.Session, mirrored bool) error {
+
+	ctx = s.LongCall(ctx)
+	reads := s.newLocalReads(ctx)
+	if c.kind != admin.Locks || known { // only a new attempt for a lock begins with a commit
+		if err := reads.catchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
+
+	return response, s.borrow(ctx, id, options, reads, func(session *recipes.Session, mirrored bool) error {
 		c.endsWithEtcdKey = !mirrored
+		wasCurrent := reads.isCurrent()
 		hold, err := s.await(waiting, session, c, wait)
+		if !wasCurrent && !reads.hasCreated(hold) {
+			// The attempt may be in the queue by now, and must leave it even if the caller has gone.
+			if err := reads.catchUp(context.WithoutCancel(ctx)); err != nil {
+				return err
+			}
+			hold, err = s.await(waiting, session, c, wait)
+		}
+
 		mustWait := errors.Is(err, recipes.ErrLocked) || errors.Is(context.Cause(waiting), errWaitOver)
 		if err != nil && c.try && !mustWait && ctx.Err() != nil {
 			// The caller has found this member too slow, and repeats its try. If the attempt ended here, the repetition
@@ -149,15 +169,22 @@ func (s *sessionsServer) Acquire(ctx context.Context, r *coordv1.AcquireRequest)
 		}
 		if err == nil {
 			response.State = &coordv1.AcquireResponse_Granted{Granted: grantOf(hold)}
+			response.ReleaseReports = s.AllKnowMirroredElections() // no release knows only one of the two
 		}
 		return err
 	})
 }
 
-// isFull reports whether the attempt is new and its session has too many keys for it.
-func (s *sessionsServer) isFull(id sessionID, c *contender) bool {
+// lookUp reports whether this member has a key of the attempt. It refuses a new attempt whose session has too many keys.
+func (s *sessionsServer) lookUp(id sessionID, c *contender) (known bool, err error) {
 	keys := s.Store.Leases().Keys(lease.ID(id.lease))
-	return len(keys) >= maxSessionKeys && !slices.ContainsFunc(keys, func(key string) bool { return strings.HasSuffix(key, c.attempt) })
+	if slices.ContainsFunc(keys, func(key string) bool { return strings.HasSuffix(key, c.attempt) }) {
+		return true, nil
+	}
+	if len(keys) >= maxSessionKeys {
+		return false, errSessionFull
+	}
+	return false, nil
 }
 
 // await continues the attempt while this member can serve it, and at most one request timeout longer than wait.
@@ -190,47 +217,77 @@ func (s *sessionsServer) Release(ctx context.Context, r *coordv1.ReleaseAttemptR
 	if err != nil {
 		return nil, err
 	}
-	if s.isFull(id, c) {
-		return nil, errSessionFull
+	if _, err := s.lookUp(id, c); err != nil {
+		return nil, err
 	}
-	response := &coordv1.ReleaseAttemptResponse{}
-	return response, s.borrow(ctx, id, &recipes.SessionOptions{}, func(session *recipes.Session, _ bool) (err error) {
+
+	ctx = s.LongCall(ctx)
+	response, reads := &coordv1.ReleaseAttemptResponse{}, s.newLocalReads(ctx)
+	return response, s.borrow(ctx, id, &recipes.SessionOptions{}, reads, func(session *recipes.Session, _ bool) error {
 		finishing, cancel := s.whileServing(context.WithoutCancel(ctx), s.RequestTimeout)
 		defer cancel()
-		response.Released, err = c.attemptOf(session).Release(finishing)
-		return rpc.WithCause(finishing, err)
+		return rpc.WithCause(finishing, release(finishing, c.attemptOf(session), reads, response))
 	})
 }
 
-// borrow calls f with the caller's session and permissions. mirrored says whether its locks outlive their key in etcd's
-// layout: see sessionID.
-//
-// Only one read asks the leader. The later ones get this member's state, which has all writes from before the call and the
-// call's own, and never goes back. So each shows a moment within the call, in order, as if its answer had been slow. recipes
-// must bear slow answers anyway: its writes compare what it has read, and the client times a grant from its own renewals.
-func (s *sessionsServer) borrow(
-	ctx context.Context, id sessionID, options *recipes.SessionOptions, f func(session *recipes.Session, mirrored bool) error,
-) error {
-	ctx, cancel := s.whileServing(s.LongCall(ctx), s.RequestTimeout)
-	defer cancel()
-	if err := s.ReadIndex(ctx); err != nil {
-		return rpc.WithCause(ctx, err)
+// release ends an attempt and fills in the response. Only the release of a hold needs no current state.
+func release(ctx context.Context, attempt *recipes.Attempt, reads *localReads, response *coordv1.ReleaseAttemptResponse) error {
+	released, _ := attempt.ReleaseIfHeld(ctx) // an error that lasts comes again below
+	if !released {
+		err := reads.catchUp(ctx)
+		if err != nil {
+			return err
+		}
+		if released, err = attempt.Release(ctx); err != nil {
+			return err
+		}
 	}
+	response.Released = released
+
+	revision, recorded, err := attempt.HeldRevision(ctx)
+	if recorded {
+		response.HeldRevision = &revision
+	}
+	return err
+}
+
+// borrow calls f with the caller's session and permissions. mirrored says whether its locks outlive their key in etcd's
+// layout: see sessionID. The session's requests go through reads, which says what f may conclude from them. ctx is
+// that of a long call.
+func (s *sessionsServer) borrow(
+	ctx context.Context, id sessionID, options *recipes.SessionOptions, reads *localReads, f func(session *recipes.Session, mirrored bool) error,
+) error {
+	ctx, cancel := s.whileServing(ctx, s.RequestTimeout)
+	defer cancel()
 
 	client, leases := s.etcd.ClientFor(rpc.CaughtUp(ctx))
 	defer client.Close()
+	client.KV = clientv3.NewKVFromKVClient(reads, client)
 	options.Leases = leases
-	epoch := min(id.epoch, ^id.epoch) // the greater one is the epoch only if somebody has set it by hand
-	session, err := recipes.BorrowSession(ctx, client, id.lease, epoch, options)
-	if errors.Is(err, recipes.ErrEpochChanged) {
-		epoch = ^epoch
-		session, err = recipes.BorrowSession(ctx, client, id.lease, epoch, options)
+
+	session, epoch, err := borrowInEitherEpoch(ctx, client, id, options)
+	if err != nil && !reads.isCurrent() { // this member may not know the session's epoch yet
+		if err := reads.catchUp(ctx); err != nil {
+			return err
+		}
+		session, epoch, err = borrowInEitherEpoch(ctx, client, id, options)
 	}
 	if err != nil {
 		return rpc.WithCause(ctx, err)
 	}
 	defer session.Detach()
 	return f(session, id.epoch != epoch)
+}
+
+// borrowInEitherEpoch returns the session and its epoch, which is that of its ID or the complement: see sessionID.
+func borrowInEitherEpoch(ctx context.Context, client *clientv3.Client, id sessionID, options *recipes.SessionOptions) (*recipes.Session, uint64, error) {
+	epoch := min(id.epoch, ^id.epoch) // the greater one is the epoch only if somebody has set it by hand
+	session, err := recipes.BorrowSession(ctx, client, id.lease, epoch, options)
+	if errors.Is(err, recipes.ErrEpochChanged) {
+		epoch = ^epoch
+		session, err = recipes.BorrowSession(ctx, client, id.lease, epoch, options)
+	}
+	return session, epoch, err
 }
 
 // whileServing returns a context that also ends after timeout, and when this member stalls or stops. Its cause then sends

@@ -98,6 +98,18 @@ func (p plain) release(attempt any, name string) (released bool) {
 	return got.GetReleased()
 }
 
+// heldRevision releases an attempt whose end must be recorded.
+func (p plain) heldRevision(attempt any, name string) int64 {
+	p.t.Helper()
+	request := new(coordv1.ReleaseAttemptRequest)
+	p.fill(request, attempt, name)
+	got, err := p.Release(p.ctx, request)
+	if err != nil || got.HeldRevision == nil {
+		p.t.Fatalf("Release of %s returned %v, %v; want held_revision", name, got, err)
+	}
+	return got.GetHeldRevision()
+}
+
 func (p plain) renew(holds ...*coordv1.Granted) (*coordv1.RenewSessionResponse, error) {
 	request := &coordv1.RenewSessionRequest{Session: p.session}
 	for _, g := range holds {
@@ -158,6 +170,55 @@ func TestPlainCallsAreSafeToRepeat(t *testing.T) {
 		c.refused(codes.AlreadyExists, 1, ask)
 		r.awaitContenders(t, path, 0)
 	})
+}
+
+func TestEachRepetitionOfAReleaseSaysWhetherTheHoldLasted(t *testing.T) {
+	forEachKind(t, func(t *testing.T, r *harness, name, ask, _ string) {
+		a, b := r.open(t, t.Context(), 600), r.open(t, t.Context(), 600)
+		want := func(p plain, attempt string, revision int64) {
+			t.Helper()
+			for try := range 2 {
+				if got := p.heldRevision(attempt, name); got != revision {
+					t.Errorf("%s: try %d has held_revision %d, want %d", attempt, try, got, revision)
+				}
+			}
+		}
+
+		intact := a.granted("intact", ask)
+		b.waits("waiting", ask)
+		want(b, "waiting", 0)
+		want(a, "intact", intact.GetCreateRevision())
+		want(a, "unknown", 0)
+
+		byToken := &coordv1.ReleaseRequest{Token: a.granted("by token", ask).GetToken()}
+		if _, err := coordv1.NewHoldsClient(r.Conn).Release(t.Context(), byToken); err != nil {
+			t.Fatal(err)
+		}
+		want(a, "by token", 0)
+
+		if _, err := r.Client.Delete(t.Context(), a.granted("deleted", ask).GetKey()); err != nil {
+			t.Fatal(err)
+		}
+		want(a, "deleted", 0)
+	})
+}
+
+// A deleted key leaves no tombstone, so a late copy of Acquire begins the attempt again. That is another hold.
+func TestReleaseTellsAGrantFromALaterOneOfItsAttempt(t *testing.T) {
+	r := newHarness(t, nil)
+	a, name := r.open(t, t.Context(), 600), `"shared_lock": "n"`
+	first := a.granted(1, name)
+	if _, err := r.Client.Delete(t.Context(), "/coordd/locks/", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Client.Delete(t.Context(), "n/", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+
+	second := a.granted(1, name)
+	if got := a.heldRevision(1, name); got != second.GetCreateRevision() || got == first.GetCreateRevision() {
+		t.Errorf("held_revision is %d after the grants %v and %v", got, first, second)
+	}
 }
 
 func TestPlainCallersThatGiveUpLeaveTheQueue(t *testing.T) {
