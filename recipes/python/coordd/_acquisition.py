@@ -166,14 +166,17 @@ class Acquisition:
 
     async def _contend(self, waiter: Waiter) -> Grant:
         """Wait in the cluster's queue, with a new session whenever one ends, as in an outage or a pause."""
-        since = self._began
+        since, may_join = self._began, True
         while True:
             try:
                 if not self._attempt or not self._attempt.remaining():
                     self._discard_attempt()
-                    self._attempt = await self._open_attempt(since)
+                    self._attempt = await self._open_attempt(since, may_join=may_join)
                 if grant := await self._await_grant(self._attempt, waiter):
                     return grant
+                if self._attempt.needs_new_session:  # Even a single try gets that.
+                    may_join = False
+                    continue
                 if now() >= self.deadline:
                     raise UnavailableError(f"the session ended during the wait for {self.request.name}")
             except UnavailableError as error:
@@ -186,9 +189,15 @@ class Acquisition:
             await self._wait(until=now() + RETRY_SECONDS)
             since = now()
 
-    async def _open_attempt(self, since: float) -> Attempt:
+    async def _open_attempt(self, since: float, *, may_join: bool) -> Attempt:
+        attempt = Attempt(self.runtime, self.request)
+        if may_join and attempt.join():
+            return attempt
+
         def open_attempt(_: float) -> Attempt:
-            attempt = Attempt(self.runtime, self.request, since)
+            has_joined = may_join and attempt.join()  # Another caller may have opened a shared session meanwhile.
+            if not has_joined:
+                attempt.open(since)
             self.ended.subscribe(attempt.discard)  # The wait may have ended during the call.
             return attempt
 
@@ -218,7 +227,7 @@ class Acquisition:
                 waiter.queue.note_busy(self.request)
                 raise self._busy() from None
             if granted := answer.get("granted"):
-                attempt.note_grant(granted["token"])
+                attempt.note_grant(answer)
                 if not attempt.remaining():  # The answer is old.
                     return None
                 waiter.queue.note_granted(self.request)

@@ -338,6 +338,7 @@ class AsyncClient(BaseClient[AsyncLock]):
             if acquisition.ending() or not owner.is_this_task():
                 broken = acquisition.runtime.scheduler.broken
                 await suspend_on(acquisition.reported, broken, until=began + wait + CLEANUP_SECONDS)
+        await suspend_on(self._core.close_sessions(), until=min(began + wait, now()) + CLEANUP_SECONDS)
 
     async def close(self) -> None:
         """End all waits and blocks with ClosedError. Each block keeps its hold until it has ended.
@@ -349,5 +350,6 @@ class AsyncClient(BaseClient[AsyncLock]):
             for acquisition in self._core.close():
                 await suspend_on(acquisition.outcome, until=began + self._core.options.timeout)
                 await suspend_on(acquisition.reported, until=began + CLEANUP_SECONDS)
+            await suspend_on(self._core.close_sessions(), until=began + CLEANUP_SECONDS)
         finally:
             self._core.transport.close()

@@ -10,7 +10,7 @@ from ._pool import Pool
 from ._request import Request
 from ._runtime import Runtime
 from ._scheduler import first
-from ._session import RETRY_SECONDS, Claim
+from ._session import RETRY_SECONDS, Claim, Session
 
 _MAX_RETRY_SECONDS = 3
 
@@ -18,21 +18,36 @@ _MAX_RETRY_SECONDS = 3
 class Attempt(Claim):
     """Any thread may use it. It must end with close or discard."""
 
-    def __init__(self, runtime: Runtime, request: Request, since: float) -> None:
-        """Get a session, which may block."""
+    session: Session  # join or open sets it.
+
+    def __init__(self, runtime: Runtime, request: Request) -> None:
         super().__init__(request.name)
-        self.session = runtime.sessions.attach(self, since)
-        self.fields = {"session": self.session.id, "attempt": uuid.uuid4().hex, request.field: request.name}
-        self.closed: Future[None] = Future() if self.session.shared else self.session.closed
+        self.closed: Future[None] = Future()
+        self.needs_new_session = False  # Its first call was refused, and the idle session may be the cause.
+        self.release_reports = False  # The answer to its release will say whether the hold has lasted.
         self._runtime = runtime
+        self._field = request.field
         self._max_hold = request.max_hold
+        self._revision = ""  # That of the grant.
         self._discarded: Future[None] = Future()
         self._has_entered = False  # The cluster has answered that it waits or holds.
         self._released = False
-        runtime.scheduler.spawn(self._run)
 
-    def note_grant(self, token: str) -> None:
-        self.token = token
+    def join(self) -> bool:
+        """Begin in an open session, and report whether one had room."""
+        session = self._runtime.sessions.join(self)
+        if session:
+            self._begin(session)
+        return session is not None
+
+    def open(self, since: float) -> None:
+        """Begin in a new session, with a blocking call."""
+        self._begin(self._runtime.sessions.open(self, since))
+
+    def note_grant(self, answer: JSON) -> None:
+        self.release_reports = answer.get("release_reports", False)
+        self._revision = answer["granted"].get("create_revision", "")
+        self.token = answer["granted"]["token"]
         self.expires = now() + self._max_hold
 
     def remaining(self) -> float:
@@ -58,7 +73,8 @@ class Attempt(Claim):
         try:
             answer = pool.call(method, request, timeout, since, takes)[0]
         except RefusedError as refusal:
-            if refusal.code != ABORTED:
+            self.needs_new_session = self._may_blame_session(refusal)
+            if refusal.code != ABORTED and not self.needs_new_session:
                 raise
             self.session.suspect = True
             self.lost.set(str(refusal))
@@ -76,9 +92,49 @@ class Attempt(Claim):
         finally:
             self.discard()
 
+    def release_and_check(self, pool: Pool, timeout: float, since: float) -> bool:
+        """End a hold like close, and raise LostError if the cluster says that it has not lasted until now."""
+        self.is_releasing = True
+        try:
+            answer = pool.call("sessions/release", self.fields, timeout, since)[0]
+        except RefusedError as refusal:
+            if refusal.code == ABORTED:
+                self.session.suspect = True
+                raise LostError(f"lost {self.name}: {refusal}") from None
+            return False
+        except (Error, OSError, TypeError, ValueError):
+            return False
+        else:
+            self._note_release(answer)
+            return True
+        finally:
+            self.discard()
+
     def discard(self) -> None:
         """End the attempt in the background."""
         self._discarded.set(None)
+
+    def _begin(self, session: Session) -> None:
+        self.session = session
+        self.fields = {"session": session.id, "attempt": uuid.uuid4().hex, self._field: self.name}
+        self._runtime.scheduler.spawn(self._run)
+
+    def _may_blame_session(self, refusal: RefusedError) -> bool:
+        """An idle session has keys of earlier names. A user who may no longer write one of them cannot use it."""
+        is_first_use = self.follows_idle_time and not self._has_entered
+        return is_first_use and refusal.code in (ABORTED, PERMISSION_DENIED)
+
+    def _note_release(self, answer: JSON) -> None:
+        """Take the answer to the release of a hold, and raise LostError if the hold had ended before."""
+        self._released = True
+        self.closed.set(None)
+
+        if "held_revision" in answer:
+            has_lasted = self.is_gone_for_good = answer["held_revision"] == self._revision
+        else:  # Without a record, a repeated release looks like a loss. That is the safe side.
+            has_lasted = answer.get("released", False)
+        if not has_lasted:
+            raise LostError(f"lost {self.name}: it was broken")
 
     def _release(self, pool: Pool, timeout: float, since: float) -> None:
         try:

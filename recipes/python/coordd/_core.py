@@ -84,6 +84,15 @@ class Core:
             acquisition.interrupt()
         return active
 
+    def close_sessions(self) -> Future[None]:
+        """End the idle sessions of this process in the background. Call this when the holds have had time to end."""
+        if runtime := self._runtimes.get(_environment()):
+            return runtime.sessions.close()
+
+        nothing: Future[None] = Future()
+        nothing.set(None)
+        return nothing
+
     def shut_down(self, wait: float) -> dict[Acquisition, Owner]:
         """Like close, but only leaders must stop at once. The client closes when the others have ended, or after wait.
 
@@ -145,6 +154,7 @@ class Core:
 
     def _close_with_transport(self) -> None:
         self.close()
+        self.close_sessions()
         self.transport.close()
 
     def _call(self, runtime: Runtime, method: str, request: JSON, since: float) -> JSON:

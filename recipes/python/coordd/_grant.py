@@ -143,15 +143,19 @@ class Grant:
     def _close(self, loss: LostError | None, since: float) -> None:
         """End the attempt with blocking calls, and raise LostError unless the hold has lasted.
 
-        Only the cluster knows whether it was broken since the last renewal.
+        Only the cluster knows whether it was broken since the last renewal. While it has members of an earlier release,
+        that takes a call of its own.
         """
         attempt = self.attempt
         timeout = 0 if loss else min(self.timeout, attempt.session.remaining())
-        try:
-            if timeout > 0 and attempt.session.renew(self.pool, timeout, since, only=attempt):
-                loss = attempt.loss()
-        finally:
-            closed = attempt.close(self.pool, timeout + 1, since)  # A failed confirmation has used the timeout up.
+        if timeout > 0 and attempt.release_reports:
+            closed = attempt.release_and_check(self.pool, timeout + 1, since)
+        else:
+            try:
+                if timeout > 0 and attempt.session.renew(self.pool, timeout, since, only=attempt):
+                    loss = attempt.loss()
+            finally:
+                closed = attempt.close(self.pool, timeout + 1, since)  # A failed confirmation has used the timeout up.
 
         if not closed:
             self._reporter.log(

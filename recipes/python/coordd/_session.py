@@ -1,7 +1,10 @@
 """The sessions of coord.v1.
 
-An acquisition usually has a session of its own, so whatever a failed call has left in the store ends with that
+An acquisition usually has a session to itself, so whatever a failed call has left in the store ends with that
 session. But a busy machine cannot renew a thousand sessions in time. So a client that has many shares the further ones.
+
+A session is idle if the cluster has recorded the release of each of its claims. It holds nothing, and no late call can
+change that. The next acquisition gets it. It is never renewed: it ends when its renewal is due.
 """
 
 from __future__ import annotations
@@ -53,6 +56,9 @@ class Claim:
     fields: JSON = field(default_factory=dict)  # They name it in calls to the cluster.
     token: str = ""  # It is set at the grant.
     expires: float = math.inf  # The hold is lost at this time, because of max_hold.
+    follows_idle_time: bool = False  # It has got an idle session, which the cluster may have ended unnoticed.
+    is_releasing: bool = False  # From now on, only the answer to its release tells whether it was lost.
+    is_gone_for_good: bool = False  # The cluster has recorded its release.
     lost: Notice[str] = field(default_factory=Notice)  # Its value says why.
     release_asked: Notice[None] = field(default_factory=Notice)
 
@@ -71,8 +77,9 @@ class Session:
         self.shared = shared
         self.grace = min(options.ttl / 10, _MAX_GRACE_SECONDS)  # Holders have this long to stop before the lease ends.
         self.suspect = False  # A call was aborted, so the session may have ended.
-        self.claims: set[Claim] = set()  # Only Sessions changes claims and claims_ever.
+        self.claims: set[Claim] = set()  # Only Sessions changes claims, claims_ever and may_idle.
         self.claims_ever = 0
+        self.may_idle = True
         self.discarded: Future[None] = Future()  # Setting it closes the session in the background.
         self.closed: Future[None] = Future()  # The cluster was told of the end, or has not answered the first call.
         self._runtime = runtime
@@ -86,7 +93,8 @@ class Session:
 
     def has_room(self) -> bool:
         full = len(self.claims) >= _MAX_CLAIMS or self.claims_ever >= _MAX_CLAIMS_EVER
-        if not self.shared or full:
+        is_taken = bool(self.claims) and not self.shared
+        if full or is_taken:
             return False
         return not self.suspect and self.remaining() > self._validity / 2
 
@@ -133,6 +141,8 @@ class Session:
 
         lost, asked = answer.get("lost", ()), {hold["token"] for hold in answer.get("release_asked", ())}
         for claim in held:
+            if claim.is_releasing:
+                continue
             expired = not only and now() >= claim.expires  # Then the client itself may have released it.
             if claim.token in lost and not expired:
                 self._note(claim.lost, "it was broken")
@@ -191,6 +201,7 @@ class Session:
 
     async def _run(self) -> None:
         await self._keep_alive()
+        self._runtime.sessions.end_if_idle(self)
         await first(self.discarded)
         await self._revoke()
 
@@ -198,6 +209,7 @@ class Session:
         while left := self.remaining():
             pause = min(max(left - self._validity * _RENEW_WHEN_LEFT, RETRY_SECONDS), left)
             await first(self._lost, self.discarded, until=now() + pause)
+            self._runtime.sessions.end_if_idle(self)
             if self.remaining():
                 renewal = self._runtime.renewals.submit(self._renew_if_valid)
                 await first(renewal, self._lost, self.discarded, until=self.deadline)
@@ -215,24 +227,31 @@ class Session:
 
 
 class Sessions:
-    """The sessions of a runtime. Each ends with its last claim. No thread of the application uses this."""
+    """The sessions of a runtime. No thread of the application takes its lock."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
         self._lock = threading.Lock()
         self._open: set[Session] = set()
+        self._keeps_idle = True
+        self._closed: Future[None] = Future()
         self._standby = Standby(runtime) if runtime.scheduler.green else None
 
     def all(self) -> list[Session]:
         """Return the open sessions. It takes no lock, so the Standby may call it."""
         return list(self._open.copy())
 
-    def attach(self, claim: Claim, since: float) -> Session:
-        """Find a session for a claim, or open one with a blocking call."""
+    def join(self, claim: Claim) -> Session | None:
+        """Give a claim to an open session, if one has room."""
         with self._lock:
             for session in self._open:
                 if session.has_room():
+                    claim.follows_idle_time = not session.claims
                     return self._add(session, claim)
+        return None
+
+    def open(self, claim: Claim, since: float) -> Session:
+        """Open a session for a claim, with a blocking call."""
         session = Session(self._runtime, since, shared=len(self._open) >= _MAX_UNSHARED_SESSIONS)
         with self._lock:
             self._open.add(session)
@@ -241,11 +260,46 @@ class Sessions:
             return self._add(session, claim)
 
     def detach(self, session: Session, claim: Claim) -> None:
+        """Remove a claim. After the last one, the session becomes idle or ends."""
         with self._lock:
             session.claims.remove(claim)
-            if not session.claims:
-                self._open.remove(session)
-                session.discarded.set(None)
+            if not claim.is_gone_for_good:
+                session.may_idle = False
+
+            is_reusable = self._keeps_idle and session.may_idle and session.has_room()
+            if not is_reusable:
+                self._end_if_idle(session)
+
+    def end_if_idle(self, session: Session) -> None:
+        with self._lock:
+            self._end_if_idle(session)
+
+    def close(self) -> Future[None]:
+        """End the idle sessions, and keep none from now on. The result is done when each has had one try."""
+        was_open, self._keeps_idle = self._keeps_idle, False
+        if not was_open:
+            return self._closed
+
+        if any(not session.claims for session in self.all()):
+            self._runtime.scheduler.spawn(self._end_all_idle)
+        else:
+            self._closed.set(None)
+        return self._closed
+
+    async def _end_all_idle(self) -> None:
+        sessions = self.all()
+        for session in sessions:
+            self.end_if_idle(session)
+
+        for session in sessions:
+            if session.discarded.done():
+                await first(session.closed)
+        self._closed.set(None)
+
+    def _end_if_idle(self, session: Session) -> None:
+        if session in self._open and not session.claims:
+            self._open.remove(session)
+            session.discarded.set(None)
 
     def _add(self, session: Session, claim: Claim) -> Session:
         session.claims.add(claim)

@@ -26,7 +26,7 @@ def connect(test: unittest.TestCase, **changes: Any) -> coordd.Client:
 
 def revoke(client: AnyClient, hold: coordd.Hold | coordd.AsyncHold) -> None:
     """End a hold in the cluster without telling its holder."""
-    client._core.transport.call("sessions/release", hold._grant.attempt.fields, 120)
+    client._core.transport.call("holds/release", {"token": hold.token, "name": hold._grant.attempt.name}, 120)
 
 
 def block_until(condition: Callable[[], object]) -> None:
@@ -50,7 +50,7 @@ class Network:
 
     def __init__(self, test: unittest.TestCase, client: AnyClient) -> None:
         self.answered: list[str] = []  # The methods of the calls.
-        self.waiting: set[str] = set()  # The sessions that were told to wait.
+        self.waiting: set[str] = set()  # The attempts that were told to wait.
         self.on_waiting: Callable[[], object] = lambda: None  # It is called once for each of those.
         self.on_answer: Callable[[str, dict[str, Any]], object] = lambda _method, _answer: None
         self.fail_calls = False  # Calls fail at once, as if their timeout had passed.
@@ -65,8 +65,8 @@ class Network:
         answer, sent = self._call(method, request, *more)
         self.answered.append(method)
         self.on_answer(method, answer)
-        if answer.get("waiting") and request["session"] not in self.waiting:
-            self.waiting.add(request["session"])
+        if answer.get("waiting") and request["attempt"] not in self.waiting:
+            self.waiting.add(request["attempt"])
             self.on_waiting()
         return answer, sent
 

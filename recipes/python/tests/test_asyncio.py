@@ -8,6 +8,7 @@ import unittest
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from datetime import datetime, timezone
+from typing import Any
 from unittest import mock
 
 from support import AsyncTest, Network, connect, revoke, until
@@ -149,19 +150,26 @@ class AsyncioTest(AsyncTest):
 
     async def test_cancellation_during_any_call_leaves_nothing_behind(self) -> None:
         for method in ("sessions/open", "sessions/acquire", "sessions/renew", "sessions/close"):
-            await self.cancel_during(method)
+            await self.cancel_during(method, release_reports=False)
+            await until(lambda: "sessions/close" in self.network.answered)
+        await self.cancel_during("sessions/release", release_reports=True)
         await self.assert_freed()
 
-    async def cancel_during(self, method: str) -> None:
+    async def cancel_during(self, method: str, *, release_reports: bool) -> None:
+        def delay(called: str, answer: dict[str, Any]) -> None:
+            if not release_reports:
+                answer.pop("release_reports", None)
+            if called == method:
+                cancelled.wait(120)
+
         cancelled, answered = threading.Event(), self.network.answered
         answered.clear()
-        self.network.on_answer = lambda called, _: called == method and cancelled.wait(120)
+        self.network.on_answer = delay
         task = asyncio.create_task(self.use(self.client.lock(self.name)))
         await until(lambda: method in answered)
         await until(lambda: not task.cancel())  # AnyIO also cancels again and again.
         cancelled.set()
         self.assertTrue(task.cancelled())
-        await until(lambda: "sessions/close" in answered)
 
     async def test_close_ends_waits_and_blocks_but_holds_until_a_block_has_ended(self) -> None:
         async def work() -> None:
