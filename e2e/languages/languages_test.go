@@ -134,7 +134,8 @@ func testOwnTests(t *testing.T, s *site, py, node language) {
 	run(t, node.dir, libraries.TSC(t), "--strict", "--module", "node20", "--lib", "es2022,dom", "--types", "", "--noEmit", "types.mts")
 	run(t, node.dir, append(env, node.interpreter, "--test",
 		"maxhold.test.cjs", "shutdown.test.cjs", "events.test.cjs", "using.test.mjs",
-		"fence.test.mjs", "client.test.cjs", "waiting.test.cjs", "folder.test.cjs", "transport.test.cjs", "password.test.cjs")...)
+		"fence.test.mjs", "client.test.cjs", "waiting.test.cjs", "folder.test.cjs", "transport.test.cjs", "password.test.cjs",
+		"sessions.test.cjs")...)
 }
 
 // command returns a process that ends with the test at the latest.

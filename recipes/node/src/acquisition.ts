@@ -19,7 +19,7 @@ import type { Hold } from "./hold.js";
 import { enclosingHolders, type Holder, runUnder } from "./nesting.js";
 import { passwordRetryMs } from "./password.js";
 import { kindOf, type Queue, type Queues, type Waiter } from "./queue.js";
-import type { Sessions } from "./session.js";
+import type { Session, Sessions } from "./session.js";
 import { abortable, onAbort } from "./signals.js";
 import { now, onDeadline } from "./time.js";
 import type { Transport } from "./transport.js";
@@ -103,9 +103,11 @@ export class Acquisition implements Waiter, Holder {
     try {
       this.#warnIfNested();
       await this.#enterQueue();
+      let needsNewSession = false; // even a single try gets that
       do {
         this.#interrupt.signal.throwIfAborted();
-        const attempt = new Attempt(transport, sessions.pick(), this.target, this.#interrupt.signal);
+        const session: Session = needsNewSession ? sessions.open() : sessions.pick();
+        const attempt = new Attempt(transport, session, this.target, this.#interrupt.signal);
         try {
           const hold = await this.#acquire(attempt);
           // The grant may be old. Nothing else runs between this check and the work.
@@ -114,7 +116,8 @@ export class Acquisition implements Waiter, Holder {
         } finally {
           await (this.#eviction ?? this.#release(attempt));
         }
-      } while (now() < this.#deadline);
+        needsNewSession = attempt.needsNewSession;
+      } while (needsNewSession || now() < this.#deadline);
       throw transport.outage ?? new UnavailableError(`the session ended during the wait for ${this.target.name}`);
     } catch (error) {
       this.#reportFailure(error);

@@ -42,19 +42,32 @@ export interface Outcome {
 }
 
 interface Acquired {
-  granted?: { token: string; sort_key: string; slot_tokens?: string[] };
+  granted?: { token: string; sort_key: string; create_revision?: string; slot_tokens?: string[] };
   warnings?: string[];
+  release_reports?: boolean;
+}
+
+interface Released {
+  released?: boolean;
+  held_revision?: string;
 }
 
 export class Attempt implements Participant {
   held: Participant["held"];
   isGone = false;
+  isReleasing = false;
+  isGoneForGood = false;
+  /** Whether its first call was refused, and the idle session may be the cause. */
+  needsNewSession = false;
+  readonly #followsIdleTime: boolean;
   readonly #id: string;
   readonly #stop = new AbortController(); // of the work; the hold may last until the work has stopped
   readonly #end = new AbortController(); // of the hold
   readonly #asked = new AbortController();
   readonly #ignoreAbort: () => void;
-  #progress: "unsent" | "sent" | "entered" = "unsent"; // of its request for a place
+  #progress: "unsent" | "sent" | "entered" | "released" = "unsent"; // of its request for a place
+  #releaseReports = false; // whether the answer to the release will say if the hold has lasted
+  #revision: string | undefined; // of the grant
   #polledTurn = 0; // selects the member of the last `poll`
   #maxHold: MaxHold | undefined;
 
@@ -64,6 +77,7 @@ export class Attempt implements Participant {
     private readonly target: Target,
     interrupt: AbortSignal,
   ) {
+    this.#followsIdleTime = session.isIdle && session.id !== "";
     this.#id = session.join(this);
     this.#ignoreAbort = onAbort(interrupt, (reason) => this.#stop.abort(reason));
     updateOnRead(this.signal, () => this.#readClock());
@@ -169,10 +183,10 @@ export class Attempt implements Participant {
     return this.#callAsHolder(method, request, { timeoutMs, signal: this.#end.signal });
   }
 
-  /** Throws if the hold has not lasted until now. */
+  /** Throws if the hold has not lasted until now. If the members allow it, the same call releases the hold. */
   async confirm(): Promise<void> {
     if (this.isValid) {
-      const why = await this.session.check(this);
+      const why = await (this.#releaseReports ? this.#releaseAndCheck() : this.session.check(this));
       if (why === undefined) return;
       this.lose(why);
     }
@@ -180,16 +194,40 @@ export class Attempt implements Participant {
   }
 
   /** Gives up the hold or the place, and returns whether that is confirmed. If not, it goes on in the background. */
-  release(): Promise<boolean> {
+  async release(): Promise<boolean> {
     const validMs = Math.min(this.session.options.timeoutMs, this.session.validForMs());
     const hurry = this.isGone || (!this.held && (this.transport.outage || this.transport.silence()));
     this.#ignoreAbort();
     this.#finish(new ClosedError(`${this.target.name} was released`));
-    return this.session.leave(this, Math.max(minReleaseTimeoutMs, hurry ? 0 : validMs), (ms) => this.#release(ms));
+
+    const timeoutMs = Math.max(minReleaseTimeoutMs, hurry ? 0 : validMs);
+    const hasLeft = await this.session.leave(this, timeoutMs, (ms) => this.#release(ms));
+    return hasLeft || this.#progress === "released";
+  }
+
+  /** Releases the hold, and returns why it was lost before, if the cluster says so. `release` must follow. */
+  async #releaseAndCheck(): Promise<string | undefined> {
+    this.isReleasing = true;
+    this.#stop.abort(new ClosedError(`${this.target.name} was released`));
+
+    const { session } = this;
+    const options = { timeoutMs: Math.min(session.options.timeoutMs, session.validForMs()), signal: session.ended };
+    let answer: Released;
+    try {
+      ({ answer } = await this.transport.limited<Released>("finish", "sessions/release", this.#reference(), options));
+    } catch (error) {
+      return session.lossBy(error);
+    }
+    this.#progress = "released";
+
+    // Without a record, a repeated release looks like a loss. That is the safe side.
+    if (answer.held_revision === undefined) return answer.released ? undefined : "it was broken";
+    this.isGoneForGood = answer.held_revision === this.#revision;
+    return this.isGoneForGood ? undefined : "it was broken";
   }
 
   async #release(timeoutMs: number): Promise<boolean> {
-    if (this.#progress === "unsent") return true;
+    if (this.#progress === "unsent" || this.#progress === "released") return true;
     if (!this.held && this.session.ended.aborted) return true; // the place ends with the lease
     try {
       await this.transport.limited("finish", "sessions/release", this.#reference(), { timeoutMs });
@@ -211,7 +249,7 @@ export class Attempt implements Participant {
     if (this.#progress === "unsent") this.#progress = "sent";
     const options = { timeoutMs, takesMs: waitMs, signal: this.signal };
     const answer = await this.#call<Acquired>("sessions/acquire", this.#acquireRequest(keepPlace, waitMs), options);
-    this.#progress = "entered";
+    if (this.#progress === "sent") this.#progress = "entered";
     return this.#outcomeOf(answer);
   }
 
@@ -234,10 +272,12 @@ export class Attempt implements Participant {
     return { ...this.#reference(), ...details, keep_place: keepPlace, wait_ms: waitMs };
   }
 
-  #outcomeOf({ granted, warnings = [] }: Acquired): Outcome {
+  #outcomeOf({ granted, warnings = [], release_reports: releaseReports = false }: Acquired): Outcome {
     if (!granted) return { hold: undefined, warnings };
     const { token, sort_key: sortKey, slot_tokens: slotTokens = [] } = granted;
     this.held = { token, name: this.target.name };
+    this.#revision = granted.create_revision;
+    this.#releaseReports = releaseReports;
     return { hold: { token, sortKey, slotTokens, signal: this.signal, releaseAsked: this.#asked.signal }, warnings };
   }
 
@@ -257,11 +297,18 @@ export class Attempt implements Participant {
     try {
       return (await this.transport.call<T>(method, request, options)).answer;
     } catch (error) {
-      if (!isRefusal(error, Code.aborted)) throw error;
+      this.needsNewSession = this.#mayBlameSession(error);
+      if (!isRefusal(error, Code.aborted) && !this.needsNewSession) throw error;
       this.session.retire(); // it may be the session that has ended
       this.lose(messageOf(error));
       throw this.#end.signal.reason;
     }
+  }
+
+  /** An idle session has keys of earlier names. A user who may no longer write one of them cannot use it. */
+  #mayBlameSession(error: unknown): boolean {
+    if (!this.#followsIdleTime || this.#progress !== "sent") return false;
+    return isRefusal(error, Code.aborted) || isRefusal(error, Code.permissionDenied);
   }
 
   /** Notices a loss whose timer has not run yet. */

@@ -1,8 +1,12 @@
 // Sessions of coord.v1. A session ends with the last of its attempts, and with it whatever failed calls have left.
+//
+// But if the cluster has recorded the release of each attempt, the session becomes idle. It holds nothing, and no late
+// call can change that. The next attempt gets it. It is never renewed: it ends when its renewal is due.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Connections, Reply } from "./connections.js";
 import { Code, isRefusal, messageOf, UnavailableError } from "./errors.js";
+import { abortable } from "./signals.js";
 import { now, onDeadline } from "./time.js";
 import type { Transport } from "./transport.js";
 
@@ -16,8 +20,10 @@ const checkMs = 50;
 /** So many sessions have one attempt each. Further ones are shared, or their renewals would overload the event loop. */
 const maxUnsharedSessions = 16;
 const attemptsPerSharedSession = 32;
-/** An attempt leaves keys until its session ends, and a session can have 10,000. */
-const maxAttemptsEver = 1000;
+/** An attempt leaves keys until its session ends, and a member checks the permission for all of them at each write. */
+const maxAttemptsEver = 256;
+/** How long the end of a client waits for its idle sessions to close. They hold nothing, and expire otherwise. */
+const maxIdleCloseMs = 1000;
 
 /** What a session knows of an attempt. */
 export interface Participant {
@@ -25,6 +31,10 @@ export interface Participant {
   readonly held: { token: string; name: string } | undefined;
   /** Whether the cluster has ended it, or may have. Renewals are of no use to it then. */
   readonly isGone: boolean;
+  /** Whether only the answer to its release can still tell that it was lost. */
+  readonly isReleasing: boolean;
+  /** Whether the cluster has recorded its release. */
+  readonly isGoneForGood: boolean;
   lose(why: string): void;
   askToRelease(reason: string | undefined): void;
 }
@@ -57,11 +67,22 @@ export class Sessions {
   /** Returns the session for a new attempt, which must join it at once. */
   pick(): Session {
     for (const session of this.#live) if (session.hasRoom()) return session;
+    return this.open();
+  }
+
+  /** Is `pick` with a new session. */
+  open(): Session {
     const capacity = this.#live.size < maxUnsharedSessions ? 1 : attemptsPerSharedSession;
     const session = new Session(this.transport, this.options, capacity);
     this.#live.add(session);
     session.ended.addEventListener("abort", () => this.#live.delete(session));
     return session;
+  }
+
+  /** Closes the idle sessions. The others end with their last attempt. */
+  async close(): Promise<void> {
+    for (const session of this.#live) session.retire();
+    await Promise.all([...this.#live].map((session) => session.closeIfIdle()));
   }
 }
 
@@ -73,9 +94,13 @@ export class Session {
   readonly #end = new AbortController();
   readonly #participants = new Set<Participant>();
   readonly #connections: Connections; // reserved, so that a renewal needs no handshake
+  #hasConnections = true;
   #joined = 0;
   #retired = false; // it takes no further attempts
+  #mayIdle = true;
   #deadline = Infinity;
+  #renewalDue = Infinity;
+  #renewalTimer: NodeJS.Timeout | undefined;
   #failure = ""; // of the last renewal
   #refusal: string | undefined; // of a renewal, if the cluster has ended the session
   #cancelExpiry = () => {};
@@ -98,7 +123,12 @@ export class Session {
     return Math.min((this.options.ttlSeconds * 1000) / 10, maxGraceMs);
   }
 
+  get isIdle(): boolean {
+    return this.#participants.size === 0 && !this.ended.aborted;
+  }
+
   hasRoom(): boolean {
+    if (this.isIdle && now() >= this.#renewalDue) return false; // its timer is late, as after a pause
     return this.#participants.size < this.capacity && !this.#retired && !this.#failure && this.validForMs() > 0;
   }
 
@@ -112,6 +142,7 @@ export class Session {
   /** Adds an attempt, and returns its ID. */
   join(participant: Participant): string {
     this.#participants.add(participant);
+    this.#renewalTimer?.ref();
     if (++this.#joined >= maxAttemptsEver) this.retire();
     return String(this.#joined);
   }
@@ -129,27 +160,52 @@ export class Session {
       this.#extend(reply);
       return reply.answer.lost?.length ? "it was broken" : undefined;
     } catch (error) {
-      return isRefusal(error, Code.aborted) ? messageOf(error) : this.#refusal;
+      return this.lossBy(error);
     }
   }
 
+  /** Returns why a hold is lost whose last call has failed, if the cluster has ended the session. */
+  lossBy(error: unknown): string | undefined {
+    return isRefusal(error, Code.aborted) ? messageOf(error) : this.#refusal;
+  }
+
   /**
-   * Removes an attempt. The last one closes the session; any other calls `release`. What the cluster does not confirm
-   * is repeated in the background: renewals would keep the lock, and after an outage each lease gets its TTL again.
-   * Returns whether nothing is left to repeat.
+   * Removes an attempt. The last one closes the session, unless that becomes idle; any other calls `release`. What the
+   * cluster does not confirm is repeated in the background: renewals would keep the lock, and after an outage each
+   * lease gets its TTL again. Returns whether nothing is left to repeat.
    */
   async leave(participant: Participant, timeoutMs: number, release: Release): Promise<boolean> {
     this.#participants.delete(participant);
+    if (!participant.isGoneForGood) this.#mayIdle = false;
     const isLast = this.#participants.size === 0;
-    if (isLast) {
-      this.#finish("its session was closed");
-      this.transport.unreserve(this.#connections);
+    if (isLast && this.#mayIdle && this.hasRoom()) {
+      this.#renewalTimer?.unref();
+      return true;
     }
+
+    if (isLast) this.#shut();
     const end: Release = async (ms) => (isLast ? this.#close(ms) : this.#participants.size === 0 || release(ms));
     if (!this.id || (await end(timeoutMs))) return true;
     this.retire();
     void this.#repeat(end);
     return false;
+  }
+
+  /** Ends an idle session with one try. */
+  async closeIfIdle(): Promise<void> {
+    if (!this.isIdle) return;
+    this.#shut();
+    await this.#close(Math.min(this.options.timeoutMs, maxIdleCloseMs));
+  }
+
+  #shut(): void {
+    this.#finish("its session was closed");
+    this.#unreserve();
+  }
+
+  #unreserve(): void {
+    if (this.#hasConnections) this.transport.unreserve(this.#connections);
+    this.#hasConnections = false;
   }
 
   async #repeat(release: Release): Promise<void> {
@@ -185,17 +241,17 @@ export class Session {
     }
   }
 
-  /** Renews the lease until the session ends. Its timer keeps the process alive, unless the client is closed. */
+  /** Renews the lease until the session ends. */
   async #keepAlive(opened: number, intervalMs: number): Promise<void> {
-    let due = opened + intervalMs;
+    this.#renewalDue = opened + intervalMs;
     while (this.validForMs() > 0) {
       try {
-        const pauseMs = due - now();
-        if (pauseMs > 0) await sleep(pauseMs, undefined, { signal: this.ended, ref: !this.transport.closed });
-        due = (await this.#renew()) + intervalMs;
+        await this.#awaitRenewalDue();
+        if (this.isIdle) return await this.closeIfIdle();
+        this.#renewalDue = (await this.#renew()) + intervalMs;
         this.#failure = "";
       } catch (error) {
-        due = now() + renewalRetryMs;
+        this.#renewalDue = now() + renewalRetryMs;
         this.#failure = `: ${messageOf(error)}`;
         if (isRefusal(error, Code.aborted)) {
           this.#refusal = messageOf(error);
@@ -203,6 +259,18 @@ export class Session {
         }
       }
     }
+  }
+
+  /** Throws when the session ends. Its timer keeps the process alive, unless the session is idle or the client closed. */
+  async #awaitRenewalDue(): Promise<void> {
+    const pauseMs = this.#renewalDue - now();
+    if (pauseMs <= 0) return;
+
+    const due = new Promise((resolve) => {
+      this.#renewalTimer = setTimeout(resolve, pauseMs);
+    });
+    if (this.isIdle || this.transport.closed) this.#renewalTimer?.unref();
+    await abortable(due, this.ended).finally(() => clearTimeout(this.#renewalTimer));
   }
 
   /** Renews the lease, and tells the holders what the cluster says of them. Returns when the request was sent. */
@@ -213,9 +281,11 @@ export class Session {
     const reply = await this.transport.call<Renewed>("sessions/renew", { session: this.id, holds }, options);
     this.#extend(reply);
     const { lost = [], release_asked: asked = [] } = reply.answer;
-    const holders = new Map([...this.#participants].map((participant) => [participant.held?.token, participant]));
+    const working = [...this.#participants].filter(({ isReleasing }) => !isReleasing);
+    const holders = new Map(working.map((participant) => [participant.held?.token, participant]));
     for (const { token, reason } of asked) holders.get(token)?.askToRelease(reason);
     for (const token of lost) holders.get(token)?.lose("it was broken");
+    if (this.isIdle) return reply.sent;
     if ([...this.#participants].every(({ isGone }) => isGone)) this.#finish("it was broken");
     return reply.sent;
   }
@@ -238,6 +308,7 @@ export class Session {
   #finish(why: string): void {
     if (this.ended.aborted) return;
     this.#cancelExpiry();
+    if (this.isIdle) this.#unreserve();
     this.#end.abort();
     for (const participant of this.#participants) participant.lose(why);
   }
