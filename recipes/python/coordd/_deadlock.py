@@ -11,7 +11,7 @@ from ._clock import now
 from ._errors import BusyError, DeadlockError, RefusedError, UnavailableError
 from ._future import result_of
 from ._owner import Owner
-from ._registry import are_rivals, rivals
+from ._registry import are_rivals, rivals_on_this_thread
 from ._runtime import Runtime
 from ._scheduler import first
 
@@ -30,7 +30,7 @@ def prevent_deadlock(acquisition: Acquisition, owner: Owner) -> None:
     request, unlimited = acquisition.request, acquisition.deadline == math.inf
     stuck = [
         other
-        for other, its_owner in rivals(acquisition)
+        for other, its_owner in rivals_on_this_thread(acquisition)
         if its_owner.is_blocked_by(owner) and (unlimited or its_owner.is_other_task(owner)) and _stays(other)
     ]
     if not stuck:

@@ -23,11 +23,10 @@ def acquisitions() -> dict[Acquisition, Owner]:
     return {each: owner for each, owner in _owners.copy().items() if not each.runtime.scheduler.inherited()}
 
 
-def rivals(of: Acquisition) -> Iterator[tuple[Acquisition, Owner]]:
-    """Yield those who hold or want the same thing in the same cluster."""
-    for other, owner in _owners.copy().items():
-        if are_rivals(of, other):
-            yield other, owner
+def rivals_on_this_thread(of: Acquisition) -> Iterator[tuple[Acquisition, Owner]]:
+    """Return those of the calling thread who hold or want the same thing in the same cluster."""
+    own = ((other, owner) for other, owner in _owners.copy().items() if owner.is_this_thread())
+    return ((other, owner) for other, owner in own if are_rivals(of, other))
 
 
 def are_rivals(own: Acquisition, other: Acquisition) -> bool:
