@@ -236,3 +236,32 @@ func TestMemberThatIsBehindAnswersLikeTheLeader(t *testing.T) {
 		}
 	}
 }
+
+// A follower that hears nothing gets no read index, but it can still forward a proposal.
+func TestFreeLockAndItsReleaseNeedNoReadIndex(t *testing.T) {
+	m := startLagging(t)
+	m.permit("n/")
+	session := m.open()
+
+	commitsUnheard := func(keysAfter int, call func() error) {
+		m.link.Hold(local.Requests)
+		answered := make(chan error, 1)
+		go func() { answered <- call() }()
+		harness.AwaitKeys(t, m.root, "n/", keysAfter)
+
+		m.link.Heal()
+		if err := <-answered; err != nil && !harness.IsTransient(err) {
+			t.Fatal(err)
+		}
+		m.open() // the follower catches up
+	}
+
+	commitsUnheard(1, func() error {
+		_, err := m.acquire(m.behind, session, "n", 0)
+		return err
+	})
+	commitsUnheard(0, func() error {
+		_, err := m.release(m.behind, session, "n")
+		return err
+	})
+}

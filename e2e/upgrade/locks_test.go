@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
@@ -88,6 +90,10 @@ func TestLocksBesideTheLastRelease(t *testing.T) {
 	u.checkBreaks()
 	u.checkAttemptMoves("back", u.upgraded, u.earlier)
 	u.checkAttemptMoves("forth", u.earlier, u.upgraded)
+	u.checkRecordedRelease()
+	if u.releaseReports("mixed-release") {
+		t.Error("a member promises that the release reports, although it may reach an earlier member")
+	}
 	if u.leadsWithEtcdKey("mixed") {
 		t.Error("a leader has a key below its name, although earlier members cannot continue such a candidacy")
 	}
@@ -108,6 +114,34 @@ func TestLocksBesideTheLastRelease(t *testing.T) {
 		round++
 		return u.leadsWithEtcdKey(fmt.Sprint("upgraded-", round))
 	})
+	if !u.releaseReports("upgraded-release") {
+		t.Error("after the last upgrade, clients must still renew before a release")
+	}
+}
+
+// releaseReports takes a lock at the upgraded member, and returns that field of the response.
+func (u lockUsers) releaseReports(name string) bool {
+	return harness.Retry(u.T, func(ctx context.Context) (*coordv1.AcquireResponse, error) {
+		return u.upgraded.Acquire(ctx, u.request(name))
+	}).GetReleaseReports()
+}
+
+// checkRecordedRelease has a late Acquire at an earlier member, after the upgraded one has recorded the release.
+func (u lockUsers) checkRecordedRelease() {
+	u.acquire(u.upgraded, "recorded")
+	u.release(u.upgraded, "recorded")
+	u.release(u.earlier, "recorded")
+
+	code := harness.Retry(u.T, func(ctx context.Context) (codes.Code, error) {
+		_, err := u.earlier.Acquire(ctx, u.request("recorded"))
+		if harness.IsTransient(err) {
+			return 0, err
+		}
+		return status.Code(err), nil
+	})
+	if code != codes.AlreadyExists {
+		u.Errorf("an earlier member answers a released attempt with %v", code)
+	}
 }
 
 // leadsWithEtcdKey wins an election at the upgraded member, and reports whether that has put a key below the name.
