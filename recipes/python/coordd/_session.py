@@ -223,6 +223,8 @@ class Session:
         pool, timeout = self._runtime.cleanups, self._runtime.options.timeout
         while not self._revoked and not (self.closed.done() and self._runtime.transport.closed):
             await first(pool.submit(lambda since: self.close(pool, timeout, since)))
+            if self.may_idle and not self.claims:  # It holds nothing, so it may as well expire.
+                return
             await first(until=now() + RETRY_SECONDS)
 
 

@@ -42,6 +42,14 @@ class IdleSessionTest(AsyncTest):
         await until(lambda: CLOSE in self.network.answered)
         self.assertNotIn(RENEW, self.network.answered)
 
+    async def test_idle_session_is_left_to_expire_in_an_outage(self) -> None:
+        async with self.client.lock(self.name) as hold:
+            session = hold._grant.attempt.session
+        self.network.fail_calls = True
+        self.client._core.close_sessions()
+        await until(session.closed.done)
+        await until(lambda: not self.client._core.runtime().scheduler._waits)
+
     async def test_try_replaces_idle_sessions_that_have_ended(self) -> None:
         async with self.client.lock(self.name) as one, self.client.lock(self.name + " other") as other:
             pass

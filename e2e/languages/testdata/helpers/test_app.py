@@ -34,9 +34,10 @@ def test_server_cleans_up_after_itself():
 
 def test_default_clients_use_the_server(coordd_server):
     coordd_server.client(**PATIENT).lock("report").acquire()
-    for client in app.client, app.configured, coordd.Client(**PATIENT):
-        assert is_free(client, HELD)
-        assert not is_free(client, "report")
+    with coordd.Client(**PATIENT) as new:
+        for client in app.client, app.configured, new:
+            assert is_free(client, HELD)
+            assert not is_free(client, "report")
 
     child = f"import coordd; print(coordd.Client(**{PATIENT}).lock('report').try_acquire())"
     assert subprocess.check_output([sys.executable, "-c", child], text=True) == "None\n"
