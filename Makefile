@@ -41,7 +41,7 @@ clients: recipes/node/node_modules e2e/browser/node_modules ## the clients in ot
 libraries: recipes/node/node_modules ## the Python wheel and the npm package in bin/libraries/ (needs flit and npm)
 	deploy/libraries.sh $(or $(VERSION),v0.0.0) bin/libraries
 
-recipes/node/node_modules e2e/browser/node_modules e2e/databases/node_modules e2e/frameworks/node_modules: %/node_modules: %/package-lock.json
+recipes/node/node_modules e2e/browser/node_modules e2e/clients/node/node_modules e2e/databases/node_modules e2e/frameworks/node_modules: %/node_modules: %/package-lock.json
 	cd $* && npm ci --include=dev --ignore-scripts --prefer-offline --loglevel=error
 	touch $@
 
@@ -254,7 +254,7 @@ HOURS ?= 1
 soak: build disks ## faults drawn by one seed after the other, for HOURS (needs root)
 	$(GO) run ./e2e/faults -hours $(HOURS)
 
-bench-programs: build peers bin/released/$(RELEASED) recipes/node/node_modules ## what the benchmarks run (needs the git history and npm)
+bench-programs: build peers bin/released/$(RELEASED) recipes/node/node_modules e2e/clients/node/node_modules ## what the benchmarks run (needs the git history and npm)
 	cd recipes/node && node_modules/.bin/tsc --outDir '$(CURDIR)/bin/node'
 
 bench: bench-programs ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about an hour. ETCD=path for another etcd (needs the git history, npm and Python)

@@ -74,7 +74,7 @@ func run(t *experiment.T) {
 	setups := append([]setup{
 		headlineSetup(), goRecipeSetup(), production(b.shrink), lockClientSetup(*released), distantLockSetup(*released), equalWorkSetup(b.shrink),
 		memorySetup(b.shrink), diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink),
-	}, plainSetups(b.shrink)...)
+	}, slices.Concat(languageSetups(), plainSetups(b.shrink))...)
 	switch {
 	case *list:
 		for _, r := range slices.Concat(setups, lockSetups(), pauseSetups(), sessionSetups(b.shrink), fanOutSetups(b.shrink), growthSetups(b.shrink)) {
