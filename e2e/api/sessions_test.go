@@ -154,6 +154,14 @@ var lagScenarios = map[string]func(m *laggingMember, session, name string, waitM
 		_, err := m.acquire(m.behind, session, name, waitMs)
 		m.wantCode(err, codes.OK)
 	},
+	"lock in both layouts was freed": func(m *laggingMember, session, name string, waitMs uint32) {
+		m.permit(name + "/")
+		other := m.open()
+		must.Get(m.acquire(m.behind, other, name, 0))
+		m.miss(func() { must.Get(m.release(m.current, other, name)) })
+		_, err := m.acquire(m.behind, session, name, waitMs)
+		m.wantCode(err, codes.OK)
+	},
 	"attempt was released": func(m *laggingMember, session, name string, waitMs uint32) {
 		must.Get(m.acquire(m.behind, session, name, 0))
 		m.miss(func() { must.Get(m.release(m.current, session, name)) })
