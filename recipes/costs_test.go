@@ -252,11 +252,11 @@ func chargeQueues(f *expectedCost) {
 	f.charge("`TryClaim`, the queue is empty", 0, 1, locked(ctx, q.TryClaim))
 
 	put := func() error { return second(q.Put(ctx, []byte("v"))) }
-	for range 2 { // the item that was given back has moved the end
+	for range 2 { // the first may lose a race, because the item that was given back has moved the end
 		testenv.Must(f, put())
 	}
-	q.lastPut.Load().at = time.Now().Add(time.Hour) // however slow this test is
-	f.charge("`Put`, within a second of the last one", 1, 0, put)
+	q.lastPut.Load().pretendRest()
+	f.charge("`Put`, after a rest of up to a second", 1, 0, put)
 }
 
 func chargeGates(f *expectedCost) {

@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -237,6 +238,13 @@ func TestNameInUseRarelyTakesTheFastPath(t *testing.T) {
 	}
 }
 
+// pretendRest makes the next Put use the end, however fast or slow the test is. end may be nil.
+func (end *putEnd) pretendRest() {
+	if end != nil {
+		end.at, end.roundTrip = time.Now().Add(time.Hour), math.MinInt64
+	}
+}
+
 // Another producer has moved the end that a queue remembers from its last Put.
 func TestPutAfterAnotherProducer(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
@@ -244,6 +252,7 @@ func TestPutAfterAnotherProducer(t *testing.T) {
 		producers := []*Queue{ours, theirs, ours, ours, theirs}
 		for i, q := range producers {
 			must.Get(q.Put(f.Context(), []byte{byte(i)}))
+			q.lastPut.Load().pretendRest()
 		}
 
 		for i := range producers {

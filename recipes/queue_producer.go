@@ -154,6 +154,7 @@ func (p *producer) try(ctx context.Context, q *Queue, end *queueEnd) (moved *que
 	}
 
 	// The request is hedged, because other calls wait for it. At most one copy can succeed.
+	sent := time.Now()
 	resp, repeated, err := txn.Hedged(q.session.client)(ctx, next.Txn)
 	if repeated || err != nil && storeerr.MayHaveApplied(err) {
 		p.ambiguous = next // etcd may have applied even what it refuses for lack of space
@@ -165,7 +166,7 @@ func (p *producer) try(ctx context.Context, q *Queue, end *queueEnd) (moved *que
 	if !resp.Succeeded {
 		return &queueEnd{txn.Key(resp, 0), resp.Header.Revision}, nil
 	}
-	q.keepEnd(next, resp.Header.Revision)
+	q.keepEnd(next, resp.Header.Revision, time.Since(sent))
 	p.finish(next, nil)
 	return nil, nil
 }

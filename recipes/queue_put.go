@@ -101,7 +101,8 @@ type queueEnd struct {
 // like any other, so a wrong hint only loses a race.
 type putEnd struct {
 	queueEnd
-	at time.Time
+	at        time.Time
+	roundTrip time.Duration // of that Put
 }
 
 // maxEndAge keeps a putEnd as fresh as a slow read. After a lost reply, wasPut needs the history since then.
@@ -110,16 +111,22 @@ const maxEndAge = time.Second
 // takeEnd returns the end after the last Put, once, or nil.
 func (q *Queue) takeEnd() *queueEnd {
 	end := q.lastPut.Swap(nil)
-	if end == nil || time.Since(end.at) > maxEndAge {
+	if end == nil {
+		return nil
+	}
+
+	// A producer that never rests must read, because that gap is the only chance of its rivals: see producer.race.
+	rested := time.Since(end.at)
+	if rested < end.roundTrip || rested > maxEndAge {
 		return nil
 	}
 	return &end.queueEnd
 }
 
 // keepEnd notes the end after a transaction that has succeeded at a revision.
-func (q *Queue) keepEnd(applied *appendTxn, revision int64) {
+func (q *Queue) keepEnd(applied *appendTxn, revision int64, roundTrip time.Duration) {
 	last := &mvccpb.KeyValue{Key: []byte(q.path + keys.Last), Value: []byte(applied.number), ModRevision: revision}
-	q.lastPut.Store(&putEnd{queueEnd{last, revision}, time.Now()})
+	q.lastPut.Store(&putEnd{queueEnd{last, revision}, time.Now(), roundTrip})
 }
 
 func (q *Queue) readEnd(ctx context.Context) (*queueEnd, error) {
