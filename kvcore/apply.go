@@ -215,12 +215,21 @@ func checkDelete(r *pb.DeleteRangeRequest) error {
 
 func (s *Store) deleteRange(r *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 	s.counts.Deletes.Add(1)
-	keys := func(v *view) []index.Key { return slices.Collect(v.index.Ascend(r.Key, r.RangeEnd, v.revision)) }
-	found := keys(s.currentView())
+
+	// Collect the keys first: the index cannot be read while it changes.
+	var few [4]index.Key
+	found := few[:0]
+	for k := range s.tree.Reader().Ascend(r.Key, r.RangeEnd, s.current.revision) {
+		found = append(found, k)
+	}
+
 	response := &pb.DeleteRangeResponse{Deleted: int64(len(found))}
 	if r.PrevKv && len(found) > 0 {
-		readInto(s, &response.PrevKvs, func(before *readTxn) []*mvccpb.KeyValue { return before.loadAll(keys(before.view), false) })
+		readInto(s, &response.PrevKvs, func(before *readTxn) []*mvccpb.KeyValue {
+			return before.loadAll(slices.Collect(before.index.Ascend(r.Key, r.RangeEnd, before.revision)), false)
+		})
 	}
+
 	for _, k := range found {
 		s.delete(k.Key)
 	}

@@ -19,11 +19,11 @@ import (
 // authStore is a store with user root, and user alice who may write a.
 type authStore struct {
 	*kvcore.Store
-	t     *testing.T
+	t     testing.TB
 	index uint64
 }
 
-func newAuthStore(t *testing.T) *authStore {
+func newAuthStore(t testing.TB) *authStore {
 	t.Helper()
 	s := &authStore{Store: openMemory(t), t: t}
 	for _, req := range []proto.Message{
@@ -60,6 +60,13 @@ func (s *authStore) as(user string, revision uint64, req proto.Message) proto.Me
 		s.t.Fatal(err)
 	}
 	return wrapped
+}
+
+// grant gives alice a permission.
+func (s *authStore) grant(kind authpb.Permission_Type, key, end string) {
+	s.t.Helper()
+	permission := &authpb.Permission{PermType: kind, Key: []byte(key), RangeEnd: []byte(end)}
+	s.want(nil, s.as(auth.Root, s.Auth().Revision(), &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: permission}))
 }
 
 // TestRequestsWithoutUserAreRefused covers requests proposed before authentication was

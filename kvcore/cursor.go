@@ -166,7 +166,7 @@ func (c *Cursor) NextWithin(maxBytes int, budget *Budget) (events []*mvccpb.Even
 			Cursor:  c,
 			from:    max(c.next, wake),
 			budget:  maxBytes,
-			readTxn: readTxn{view: v, store: c.store, mayWait: c.mayWait, options: ReadOptions{Budget: budget}},
+			readTxn: readTxn{view: v, index: v.index.Reader, store: c.store, mayWait: c.mayWait, options: ReadOptions{Budget: budget}},
 		}
 		sc.run()
 		switch err := sc.close(); {

@@ -50,7 +50,7 @@ func TestFutureCursorAfterRestore(t *testing.T) {
 		t.Errorf("Next after Restore = %v, %v, want no events", events, err)
 	}
 	before := s.view.Load()
-	sc := scan{Cursor: c, from: 10, budget: 1, readTxn: readTxn{view: before, store: s}}
+	sc := scan{Cursor: c, from: 10, budget: 1, readTxn: s.readTxnOf(before, ReadOptions{})}
 	sc.run()
 	if err := sc.close(); err != nil {
 		t.Fatal(err)

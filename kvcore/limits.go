@@ -161,8 +161,7 @@ func (s *Store) sizesAfter(write []proto.Message) map[string]int64 {
 			}
 			sizes[string(r.Key)] = size
 		case *pb.DeleteRangeRequest:
-			v := s.currentView()
-			for k := range v.index.Ascend(r.Key, r.RangeEnd, v.revision) {
+			for k := range s.tree.Reader().Ascend(r.Key, r.RangeEnd, s.current.revision) {
 				sizes[string(k.Key)] = 0
 			}
 			for key := range sizes {

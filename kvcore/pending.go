@@ -53,6 +53,7 @@ func (p *Pending) inspect(f func(proto.Message)) {
 func (p *Pending) fill(r *readTxn) {
 	for i := range p.reads {
 		r.view = &p.reads[i].view
+		r.index = r.view.index.Reader
 		p.reads[i].fill(r)
 	}
 }
@@ -91,7 +92,7 @@ func readInto[T any](s *Store, field *T, read func(*readTxn) T) {
 		return
 	}
 	s.reads.late = append(s.reads.late, lateRead{
-		view:  *r.view,
+		view:  s.freeze(),
 		fill:  func(r *readTxn) { *field = read(r) },
 		clear: func() { *field = *new(T) },
 	})

@@ -23,7 +23,8 @@ var errStale = errors.New("kvcore: view is stale")
 // It then holds every record that the view's tail lacks, unless there was a compaction in between.
 type readTxn struct {
 	*view
-	store   *Store // nil for the writer, which no compaction can overtake
+	index   index.Reader // that of the view, or the writer's tree
+	store   *Store       // nil for the writer, which no compaction can overtake
 	options ReadOptions
 	mayWait func() // called before the backend is read; nil: not needed
 	borrows bool   // load copies no values: they are valid only until close
@@ -36,7 +37,7 @@ type readTxn struct {
 // read returns what f reads from the newest view. It calls f again after errStale.
 func read[T any](s *Store, options ReadOptions, f func(r *readTxn) T) (none T, _ error) {
 	for {
-		r := readTxn{view: s.view.Load(), store: s, options: options}
+		r := s.readTxnOf(s.view.Load(), options)
 		found := f(&r)
 		switch err := r.close(); {
 		case err == nil:
@@ -47,8 +48,13 @@ func read[T any](s *Store, options ReadOptions, f func(r *readTxn) T) (none T, _
 	}
 }
 
-// newReadTxn returns a readTxn for the writer.
-func (s *Store) newReadTxn() *readTxn { return &readTxn{view: s.currentView()} }
+// readTxnOf returns a readTxn for a published view.
+func (s *Store) readTxnOf(v *view, options ReadOptions) readTxn {
+	return readTxn{view: v, index: v.index.Reader, store: s, options: options}
+}
+
+// newReadTxn returns a readTxn for the writer, who must close it before the next change.
+func (s *Store) newReadTxn() *readTxn { return &readTxn{view: &s.current, index: s.tree.Reader()} }
 
 // ok keeps err if it is the first error, and reports whether there is still none.
 func (r *readTxn) ok(err error) bool {

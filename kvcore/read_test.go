@@ -82,7 +82,7 @@ func TestCompactionOvertakesPreviousValue(t *testing.T) {
 			last -= int64(len(puts))
 		}
 		c := s.Watch(WatchOptions{Key: put.Key, StartRevision: last, PrevKV: true}, func() {})
-		sc := scan{Cursor: c, from: last, budget: 1, readTxn: readTxn{view: s.view.Load(), store: s}}
+		sc := scan{Cursor: c, from: last, budget: 1, readTxn: s.readTxnOf(s.view.Load(), ReadOptions{})}
 		s.Apply(4, 1, []proto.Message{&pb.CompactionRequest{Revision: last}})
 		for more := true; more; _, more = s.CompactStep(10) {
 		}
@@ -167,7 +167,7 @@ func TestReadBesideCompaction(t *testing.T) {
 	}
 	s.Apply(1, 1, puts)
 	flush(t, s)
-	r := readTxn{view: s.view.Load(), store: s}
+	r := s.readTxnOf(s.view.Load(), ReadOptions{})
 	s.Apply(2, 1, []proto.Message{&pb.CompactionRequest{Revision: s.Revision()}})
 	for more := true; more; _, more = s.CompactStep(100) {
 	}

@@ -91,7 +91,7 @@ type Store struct {
 	// backend commits. It guards everything below.
 	mu          sync.Mutex
 	tree        *index.Tree
-	current     view           // the writer's state; its index may lag behind tree
+	current     view           // the writer's state, without an index: that is tree
 	txn         index.Revision // revision of the next change
 	headroom    []index.Usage  // by how much the prefix of each limit can grow at least; 0: not known
 	arena       arena
@@ -183,15 +183,16 @@ func (s *Store) adopt(st *loaded, b backend.Backend) {
 	s.publish()
 }
 
-// currentView brings current.index up to date and returns current.
-func (s *Store) currentView() *view {
-	s.current.index = s.tree.Snapshot()
-	return &s.current
+// freeze returns a view of the writer's state that later changes leave alone.
+func (s *Store) freeze() view {
+	v := s.current
+	v.index = s.tree.Snapshot()
+	return v
 }
 
 // publish makes the writer's state visible to readers.
 func (s *Store) publish() {
-	v, before := *s.currentView(), s.view.Load()
+	v, before := s.freeze(), s.view.Load()
 	if v.changed = before.changed; before.auth != v.auth || before.cluster != v.cluster || before.finished != v.finished {
 		v.changed = make(chan struct{})
 		defer close(before.changed)

@@ -38,7 +38,7 @@ type ExtremeQuery struct {
 // there are no revision bounds, or if either all keys of the range satisfy them or none.
 // Other bounds cost one read for each node that has keys inside and outside of the bounds.
 // These are few nodes if key names rise with revisions, and else most of the range.
-func (s Snapshot) Extreme(key, end []byte, q ExtremeQuery) (Key, bool) {
+func (s Reader) Extreme(key, end []byte, q ExtremeQuery) (Key, bool) {
 	if len(end) == 0 {
 		k, ok := s.Get(key, s.newest)
 		return k, ok && q.Admit(k)
@@ -48,7 +48,7 @@ func (s Snapshot) Extreme(key, end []byte, q ExtremeQuery) (Key, bool) {
 }
 
 // Extremes is Extreme for the first n keys of a range with an end, in the order of the query. n must be small.
-func (s Snapshot) Extremes(key, end []byte, q ExtremeQuery, n int) (keys []Key) {
+func (s Reader) Extremes(key, end []byte, q ExtremeQuery, n int) (keys []Key) {
 	for _, r := range s.explore(key, end, search{query: q, limit: n}).kept {
 		keys = append(keys, r.item.now())
 	}
@@ -56,11 +56,11 @@ func (s Snapshot) Extremes(key, end []byte, q ExtremeQuery, n int) (keys []Key) 
 }
 
 // Any reports whether a live key of [key, end) is within the query's bounds.
-func (s Snapshot) Any(key, end []byte, q ExtremeQuery) bool {
+func (s Reader) Any(key, end []byte, q ExtremeQuery) bool {
 	return s.explore(key, end, search{query: q, any: true}).found
 }
 
-func (s Snapshot) explore(key, end []byte, e search) search {
+func (s Reader) explore(key, end []byte, e search) search {
 	e.node(s.top.node, spanOf(key, end))
 	return e
 }

@@ -6,17 +6,20 @@ import (
 )
 
 // Snapshot is the tree at one moment. It never changes, and any number of goroutines may
-// read it.
+// read it. Whatever outlasts the next change of the tree must have this type, and not Reader.
+type Snapshot struct{ Reader }
+
+// Reader reads a tree. Unless it is part of a Snapshot, it is valid only until the next change.
 //
 // Its methods read the state at a main revision, which must not be below the compacted
 // revision. For a revision above the newest one they return the newest state.
-type Snapshot struct {
+type Reader struct {
 	top    child
 	newest int64 // main revision of the last change
 }
 
 // Get returns the state of key at main revision at, if it was live then.
-func (s Snapshot) Get(key []byte, at int64) (Key, bool) {
+func (s Reader) Get(key []byte, at int64) (Key, bool) {
 	if it, ok := s.top.node.find(key); ok {
 		return it.at(at)
 	}
@@ -25,7 +28,7 @@ func (s Snapshot) Get(key []byte, at int64) (Key, bool) {
 
 // History yields the uncompacted changes of key from main revision from on, oldest first,
 // and which of them are deletions.
-func (s Snapshot) History(key []byte, from int64) iter.Seq2[Revision, bool] {
+func (s Reader) History(key []byte, from int64) iter.Seq2[Revision, bool] {
 	return func(yield func(rev Revision, tombstone bool) bool) {
 		it, ok := s.top.node.find(key)
 		if !ok || it.main < from {
@@ -42,7 +45,7 @@ func (s Snapshot) History(key []byte, from int64) iter.Seq2[Revision, bool] {
 
 // UnchangedUntil returns the first main revision from from on at which a key of [key, end) may have changed, or math.MaxInt64. It
 // looks at no more than limit keys, deleted ones included: for a larger range it returns from.
-func (s Snapshot) UnchangedUntil(key, end []byte, from int64, limit int) int64 {
+func (s Reader) UnchangedUntil(key, end []byte, from int64, limit int) int64 {
 	until := int64(math.MaxInt64)
 	_, isLarge := s.top.first(spanOf(key, end), func(*child) bool { return true }, func(it item) bool {
 		if n := it.until(from - 1); n < len(it.past.states) {
@@ -61,7 +64,7 @@ func (s Snapshot) UnchangedUntil(key, end []byte, from int64, limit int) int64 {
 
 // Ascend yields the keys of [key, end) that were live at main revision at, in key order. An
 // empty end selects only key, and the end {0} selects all keys from key on.
-func (s Snapshot) Ascend(key, end []byte, at int64) iter.Seq[Key] {
+func (s Reader) Ascend(key, end []byte, at int64) iter.Seq[Key] {
 	return func(yield func(Key) bool) {
 		if len(end) == 0 {
 			if k, ok := s.Get(key, at); ok {
@@ -75,7 +78,7 @@ func (s Snapshot) Ascend(key, end []byte, at int64) iter.Seq[Key] {
 
 // Count returns how many keys Ascend yields. It takes logarithmic time for the newest
 // revision, and walks the range for older ones.
-func (s Snapshot) Count(key, end []byte, at int64) int64 {
+func (s Reader) Count(key, end []byte, at int64) int64 {
 	if len(end) == 0 || at < s.newest {
 		var count int64
 		for range s.Ascend(key, end, at) {

@@ -49,8 +49,12 @@ func New() *Tree {
 // Snapshot returns the tree as it is now, in constant time.
 func (t *Tree) Snapshot() Snapshot {
 	t.epoch++
-	return Snapshot{top: t.top, newest: t.newest.Main}
+	return Snapshot{t.Reader()}
 }
+
+// Reader is for the writer's own reads. Unlike Snapshot, it does not make the next change copy
+// its path, so it is valid only until that change. The keys that it has returned stay valid.
+func (t *Tree) Reader() Reader { return Reader{top: t.top, newest: t.newest.Main} }
 
 // Put records a change of key at rev, which must be above every revision recorded so far. size
 // is that of the new value. Put returns the key's state after it.

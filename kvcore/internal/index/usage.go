@@ -26,15 +26,15 @@ func tombstoneBytes(key int) int64 {
 }
 
 // TombstoneBytes returns at most what the deletion of all keys adds to the store file. It takes constant time.
-func (s Snapshot) TombstoneBytes() int64 { return s.top.node.tombstones }
+func (s Reader) TombstoneBytes() int64 { return s.top.node.tombstones }
 
 // Usage returns what the keys of [key, end) take now. The end {0} means all keys from key on. It
 // takes logarithmic time.
-func (s Snapshot) Usage(key, end []byte) Usage {
+func (s Reader) Usage(key, end []byte) Usage {
 	return s.top.usage(spanOf(key, end))
 }
 
-// Usage is Snapshot.Usage for the writer.
+// Usage is Reader.Usage for the writer.
 func (t *Tree) Usage(key, end []byte) Usage { return t.top.usage(spanOf(key, end)) }
 
 // Size returns what the newest revision of a key takes, or 0 if the key is not live.
@@ -45,7 +45,7 @@ func (t *Tree) Size(key []byte) int64 {
 
 // NextDeep returns the first key of [key, end) with more than so many slashes, or nil. It also
 // finds deleted keys that have a history. It skips subtrees without such keys.
-func (s Snapshot) NextDeep(key, end []byte, slashes int) []byte {
+func (s Reader) NextDeep(key, end []byte, slashes int) []byte {
 	it, _ := s.top.first(spanOf(key, end), func(k *child) bool { return k.node.slashes > slashes }, func(it item) bool { return slashesIn(it.key) > slashes })
 	return it.key
 }
