@@ -122,6 +122,44 @@ func TestPermissionIsCheckedAtApply(t *testing.T) {
 
 // TestPreviousValueNeedsReadPermission checks that a user with only write permission
 // cannot get the previous value.
+// The check of a lease skips keys. It must find a forbidden one wherever that lies among the permitted ones.
+func TestLeaseNeedsPermissionForEachKey(t *testing.T) {
+	permitted := []string{"a", "c", "c/1", "c/2", "g/a", "g/z", "x", "z"}
+	for _, row := range []struct {
+		key          string
+		hasException bool
+		want         error
+	}{
+		{"A", false, auth.ErrDenied}, {"a\x00", false, auth.ErrDenied}, {"b", false, auth.ErrDenied},
+		{"d", false, auth.ErrDenied}, {"h", false, auth.ErrDenied}, {"r", false, auth.ErrDenied},
+		{"c/3", false, nil}, {"g/m/policy", false, nil}, {"zz", false, nil},
+		{"g/m/policy", true, auth.ErrDenied}, {"g/m/other", true, nil}, {"d", true, auth.ErrDenied},
+	} {
+		s := newAuthStore(t)
+		s.grant(authpb.Permission_WRITE, "c", "d")
+		s.grant(authpb.Permission_READWRITE, "g", "h")
+		s.grant(authpb.Permission_WRITE, "x", "\x00")
+		s.grant(authpb.Permission_READ, "a", "\x00")
+		if row.hasException {
+			s.grant(authpb.Permission_READ, "g/*/policy", "")
+		}
+
+		revision := s.Auth().Revision()
+		s.want(nil, s.as(auth.Root, revision, &pb.LeaseGrantRequest{ID: 1, TTL: 60}))
+		for _, key := range append(permitted, row.key) {
+			s.want(nil, s.as(auth.Root, revision, &pb.PutRequest{Key: []byte(key), Lease: 1}))
+		}
+
+		put := &pb.PutRequest{Key: []byte("a"), Lease: 1}
+		if err := s.Permit(s.Auth(), auth.Identity{User: "alice", Revision: revision}, put); !errors.Is(err, row.want) {
+			t.Errorf("a lease with %q, exception %t: %v, want %v", row.key, row.hasException, err, row.want)
+		}
+		if !row.hasException { // exceptions count only before the proposal
+			s.want(row.want, s.as("alice", revision, put))
+		}
+	}
+}
+
 func TestPreviousValueNeedsReadPermission(t *testing.T) {
 	s := newAuthStore(t)
 	put, deletion := &pb.PutRequest{Key: []byte("a"), PrevKv: true}, &pb.DeleteRangeRequest{Key: []byte("a"), PrevKv: true}

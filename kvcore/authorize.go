@@ -155,10 +155,17 @@ func (a *authorizer) requireLease(kind authpb.Permission_Type, id int64) error {
 	if a.requireAdmin() == nil {
 		return nil
 	}
-	for _, key := range a.leases.Keys(lease.ID(id)) {
+
+	// One key stands for all in its range of the user's permissions, so the cost does not grow with the keys of the lease.
+	for from, more := "", true; more; {
+		key, found := a.leases.KeyFrom(lease.ID(id), from)
+		if !found {
+			break
+		}
 		if err := a.requireKeys(kind, []byte(key), nil); err != nil {
 			return err
 		}
+		from, more = a.table.NextToCheck(a.id, kind, key)
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ var stores = []mutant{
 	t.queue, t.granted`, `	t.queue, t.granted`}),
 	mutate("auth/range-beyond", "permission for the first key of a range gives access to all of it",
 		test{unitTest, "./kvcore/auth", "TestRangesCover"},
-		edit{"kvcore/auth/permissions.go", ` && reaches(s[i].end, r.end)`, ``}),
+		edit{"kvcore/auth/permissions.go", `return string(rangeEnd) <= r.end`, `return true`}),
 	mutate("backend/defragmentation-loses-commits", "defragmentation loses commits that are made meanwhile (#14685)",
 		test{crashTest, "./kvcore/backend", "TestCrashWhileDefragmenting"},
 		edit{"kvcore/backend/bolt.go", `	if b.copying != nil {

@@ -76,7 +76,7 @@ func (t *Table) CheckExceptions(id Identity, key, rangeEnd []byte) error {
 	}
 	p := u.permissionsBy(t)
 	for i := range p.exceptions {
-		if e := &p.exceptions[i]; !p.root && e.concerns(key, rangeEnd) && !e.permitted.covers(rangeOf(key, rangeEnd)) {
+		if e := &p.exceptions[i]; !p.root && e.concerns(key, rangeEnd) && !e.permitted.covers(key, rangeEnd) {
 			return ErrDenied
 		}
 	}

@@ -3,6 +3,7 @@ package auth
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -23,10 +24,15 @@ type permissions struct {
 }
 
 func (r *permissions) allow(kind authpb.Permission_Type, key, rangeEnd []byte) bool {
+	return r.root || r.granted(kind).covers(key, rangeEnd)
+}
+
+// granted returns the keys for which the roles grant a permission.
+func (r *permissions) granted(kind authpb.Permission_Type) ranges {
 	if kind == authpb.Permission_WRITE {
-		return r.root || r.write.covers(rangeOf(key, rangeEnd))
+		return r.write
 	}
-	return r.root || r.read.covers(rangeOf(key, rangeEnd))
+	return r.read
 }
 
 // permissionsBy returns the user's permissions by a table. It computes them on demand, so that the
@@ -61,7 +67,7 @@ func rangeOf(key, rangeEnd []byte) keyRange {
 	switch {
 	case len(rangeEnd) == 0:
 		end := string(key) + "\x00"
-		return keyRange{end[:len(key)], end} // one allocation: every member does this for each key of each write
+		return keyRange{end[:len(key)], end}
 	case string(rangeEnd) == "\x00":
 		return keyRange{start: string(key)}
 	}
@@ -91,11 +97,27 @@ func merge(all []keyRange) ranges {
 	return merged
 }
 
-// covers reports whether the set contains all keys of r, or the start of an empty r.
-func (s ranges) covers(r keyRange) bool {
-	i, found := slices.BinarySearchFunc(s, r.start, func(e keyRange, start string) int { return cmp.Compare(e.start, start) })
-	if !found {
-		i-- // the last range that starts before r
+// around returns the range of the set that contains a key.
+func (s ranges) around(key []byte) (r keyRange, ok bool) {
+	after := sort.Search(len(s), func(i int) bool { return s[i].start > string(key) })
+	if after == 0 {
+		return r, false
 	}
-	return i >= 0 && (s[i].end == "" || r.start < s[i].end) && reaches(s[i].end, r.end)
+	r = s[after-1]
+	return r, r.end == "" || string(key) < r.end
+}
+
+// covers reports whether the set contains all keys of a range as in the API, or the start of an empty one. Every member
+// does this for each key of each write, so it allocates nothing.
+func (s ranges) covers(key, rangeEnd []byte) bool {
+	r, ok := s.around(key)
+	switch {
+	case !ok:
+		return false
+	case len(rangeEnd) == 0, r.end == "":
+		return true
+	case string(rangeEnd) == "\x00":
+		return false
+	}
+	return string(rangeEnd) <= r.end
 }

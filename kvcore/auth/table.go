@@ -128,6 +128,22 @@ func (t *Table) Permit(id Identity, kind authpb.Permission_Type, key, rangeEnd [
 	return nil
 }
 
+// NextToCheck is for a caller that checks many keys in ascending order, and has just found that a user has a permission for
+// key. It returns the lowest key after that for which Permit or CheckExceptions may fail. ok is false if there is none.
+func (t *Table) NextToCheck(id Identity, kind authpb.Permission_Type, key string) (next string, ok bool) {
+	u := t.user(id.User)
+	if u == nil {
+		return key + "\x00", true
+	}
+
+	p := u.permissionsBy(t)
+	r, isGranted := p.granted(kind).around([]byte(key))
+	if !isGranted || len(p.exceptions) > 0 {
+		return key + "\x00", true
+	}
+	return r.end, r.end != ""
+}
+
 // CheckAdmin checks whether a user may do what requires role root. It fails with
 // ErrUserEmpty, ErrUserNotFound or ErrDenied.
 func (t *Table) CheckAdmin(id Identity) error {

@@ -28,11 +28,11 @@ func TestRangesCover(t *testing.T) {
 		{"t", "\x00", true}, {"zz", "\x00", true}, {"s", "\x00", false}, {"u", "z", true},
 		{"b", "a", true}, {"b", "b", true}, {"f", "b", false}, // empty ranges: only their start counts
 	} {
-		if got := set.covers(rangeOf([]byte(c.key), []byte(c.end))); got != c.want {
+		if got := set.covers([]byte(c.key), []byte(c.end)); got != c.want {
 			t.Errorf("%v covers [%q, %q): %t, want %t", set, c.key, c.end, got, c.want)
 		}
 	}
-	if (ranges)(nil).covers(keyRange{"a", "b"}) {
+	if (ranges)(nil).covers([]byte("a"), []byte("b")) {
 		t.Error("an empty set covers a range")
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/tidwall/btree"
 )
 
 // The errors of a Table.
@@ -50,7 +52,7 @@ type Table struct {
 	// attached to a missing lease. They belong to the next lease with that ID. So attachments
 	// follow from the records and the leases alone: they are the same on a member that has
 	// loaded its store and on one that has applied every entry.
-	keysOf map[ID]map[string]struct{}
+	keysOf map[ID]*btree.Set[string]
 
 	term     uint64   // term for which this member holds deadlines; 0: none
 	queue    timers   // deadlines of the waiting leases; only in promoted tables
@@ -92,7 +94,7 @@ const (
 
 // NewTable returns an empty table that holds no deadlines.
 func NewTable() *Table {
-	return &Table{leases: map[ID]*entry{}, keys: map[string]ID{}, keysOf: map[ID]map[string]struct{}{}}
+	return &Table{leases: map[ID]*entry{}, keys: map[string]ID{}, keysOf: map[ID]*btree.Set[string]{}}
 }
 
 // Reset replaces all leases and attachments. A promoted table stays promoted, and the TTL
@@ -102,7 +104,7 @@ func (t *Table) Reset(leases []Lease, keys map[string]ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.leases, t.keys = make(map[ID]*entry, len(leases)), make(map[string]ID, len(keys))
-	t.keysOf = map[ID]map[string]struct{}{}
+	t.keysOf = map[ID]*btree.Set[string]{}
 	t.queue, t.granted, t.checks = nil, nil, nil
 	for _, l := range leases {
 		t.add(l)
@@ -147,7 +149,7 @@ func (t *Table) Revoke(id ID) (keys []string, ok bool) {
 	if e.checked {
 		heap.Remove(&t.checks, e.check.position)
 	}
-	keys = slices.Sorted(maps.Keys(t.keysOf[id]))
+	keys = t.sortedKeys(id)
 	for _, key := range keys {
 		t.unlink(key)
 	}
@@ -170,16 +172,16 @@ func (t *Table) Attach(id ID, key []byte) {
 func (t *Table) link(id ID, key string) {
 	t.unlink(key)
 	if t.keysOf[id] == nil {
-		t.keysOf[id] = map[string]struct{}{}
+		t.keysOf[id] = new(btree.Set[string])
 	}
-	t.keysOf[id][key] = struct{}{}
+	t.keysOf[id].Insert(key)
 	t.keys[key] = id
 }
 
 func (t *Table) unlink(key string) {
 	if id, ok := t.keys[key]; ok {
 		delete(t.keys, key)
-		if delete(t.keysOf[id], key); len(t.keysOf[id]) == 0 {
+		if t.keysOf[id].Delete(key); t.keysOf[id].Len() == 0 {
 			delete(t.keysOf, id)
 		}
 	}
@@ -199,7 +201,28 @@ func (t *Table) Lookup(id ID) (Lease, bool) {
 func (t *Table) Keys(id ID) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Sorted(maps.Keys(t.keysOf[id]))
+	return t.sortedKeys(id)
+}
+
+func (t *Table) sortedKeys(id ID) []string {
+	if keys := t.keysOf[id]; keys != nil {
+		return keys.Keys()
+	}
+	return nil
+}
+
+// KeyFrom returns the first of Keys that is not below from.
+func (t *Table) KeyFrom(id ID, from string) (key string, found bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if keys := t.keysOf[id]; keys != nil {
+		keys.Ascend(from, func(first string) bool {
+			key, found = first, true
+			return false
+		})
+	}
+	return key, found
 }
 
 // Has reports whether there is a lease with this ID and life.
