@@ -9,7 +9,7 @@ import (
 // here. While every key of a leaf was written only once, a key costs 20 bytes besides its
 // name. Keys without older states have no pointers that the garbage collector must follow.
 type items struct {
-	names    []byte // all names, concatenated; immutable, because readers share them
+	names    []byte // all names, concatenated; readers share them, so the writer only appends beyond what readers have
 	slots    []slot
 	versions []versions // parallel to slots; nil while every key was written only once
 }
@@ -205,6 +205,14 @@ func (s *items) after(key []byte, lo int) int {
 	return lo
 }
 
+// afterNear is after for a key that is probably below key lo, such as the end of a short range.
+func (s *items) afterNear(key []byte, lo int) int {
+	if lo < len(s.slots) && string(key) < string(s.name(lo)) {
+		return lo
+	}
+	return s.after(key, lo)
+}
+
 // search returns the index of key, or where to insert it.
 func (s *items) search(key []byte) (i int, ok bool) {
 	i = s.after(key, 0)
@@ -214,10 +222,20 @@ func (s *items) search(key []byte) (i int, ok bool) {
 	return i, false
 }
 
+// isNewest reports whether no key has changed after key i.
+func (s *items) isNewest(i int) bool {
+	return !slices.ContainsFunc(s.slots, func(other slot) bool { return other.revision() > s.slots[i].revision() })
+}
+
 // insert adds key at index i, as a fresh item.
 func (s *items) insert(i int, key []byte) {
 	start := s.start(i)
-	s.names = slices.Concat(s.names[:start], key, s.names[start:])
+	if i == s.len() {
+		s.names = append(s.names, key...)
+	} else {
+		s.names = slices.Concat(s.names[:start], key, s.names[start:])
+	}
+
 	s.slots = insert(s.slots, i, slot{end: start})
 	for j := range s.slots[i:] {
 		s.slots[i+j].end += uint32(len(key))
@@ -239,7 +257,7 @@ func (s *items) remove(i int) {
 	}
 }
 
-// clone returns a copy for the writer. It shares the names, which are immutable.
+// clone returns a copy for the writer. It shares the names, so the writer must not change s afterwards.
 func (s *items) clone() items {
 	c := items{names: s.names, slots: fitted(s.slots)}
 	if s.versions != nil {

@@ -75,15 +75,34 @@ func (n *node) summarize() summary {
 	return s
 }
 
-// split moves the upper half of the full child i, which the writer owns, to a new sibling.
-// If key sorts after all its slots, only the last one moves, so that ascending keys fill nodes.
+// splitPoint returns the first slot that moves when n splits to make room for key.
+func (n *node) splitPoint(key []byte) int {
+	if last := n.len() - 1; string(n.items.name(last)) < string(key) {
+		return last // so that ascending keys fill nodes
+	}
+
+	half := n.len() / 2
+	if !n.leaf() {
+		return half
+	}
+	next, exists := n.items.search(key)
+	if exists || next == 0 {
+		return half
+	}
+
+	// A key right after the newest one suggests keys that ascend within the leaf, as the attempts of a lock do. After a split
+	// there, they are added at the end of a leaf, which copies no names.
+	if n.items.isNewest(next - 1) {
+		return next
+	}
+	return half
+}
+
+// split moves the upper part of the full child i, which the writer owns, to a new sibling.
 func (n *node) split(i int, key []byte) {
 	left := n.children[i].node
 	right := &node{epoch: left.epoch}
-	at := left.len() / 2
-	if last := left.len() - 1; string(left.items.name(last)) < string(key) {
-		at = last
-	}
+	at := left.splitPoint(key)
 	low := left.items.name(at)
 	if left.leaf() {
 		low = separator(left.items.name(at-1), low)

@@ -119,7 +119,7 @@ func (n *node) slots(b span) (first, last int) {
 		first = n.childIndex(b.from)
 	}
 	if b.to != nil {
-		last = n.childIndex(b.to) + 1
+		last = n.items.afterNear(b.to, first+1)
 	}
 	return first, last
 }
@@ -162,6 +162,9 @@ func (n *node) ascend(b span, at int64, current bool, visit func(Key) bool) bool
 	first, last := n.slots(b)
 	if n.leaf() {
 		for i := first; i < last; i++ {
+			if current && !n.items.live(i) {
+				continue
+			}
 			it := n.items.at(i)
 			if k, ok := it.at(at); ok && !visit(k) {
 				return false

@@ -512,3 +512,32 @@ func TestNeighboursOfALongHistory(t *testing.T) {
 		t.Errorf("2,000 keys took %d bytes next to a key with 100 changes, %d with 100,000", short, long)
 	}
 }
+
+// The attempts of locks ascend side by side, so the writer appends names in place and splits leaves where they ascend.
+// Neither may change what a snapshot shows.
+func TestKeysThatAscendSideBySide(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	tree, m := New(), &model{}
+	var moments []moment
+	for main := int64(2); main < 1200; main += 2 {
+		key := fmt.Sprintf("key/%03d/%04d", rng.IntN(4), main)
+		put, deletion := Revision{main, rng.Int64N(3)}, Revision{main + 1, rng.Int64N(3)}
+		tree.Put([]byte(key), sizeAt(put), put)
+		m.put(key, put)
+		if rng.IntN(4) > 0 {
+			tree.Delete([]byte(key), deletion)
+			m.delete(key, deletion)
+		}
+
+		if rng.IntN(20) == 0 {
+			moments = append(moments, moment{tree.Snapshot(), m.clone(), main + 1})
+		}
+	}
+
+	verify(t, tree)
+	compactBoth(t, tree, m, 600, 7)
+	verify(t, tree)
+	for _, moment := range append(moments, moment{tree.Snapshot(), m, 1200}) {
+		moment.check(t, rng)
+	}
+}
