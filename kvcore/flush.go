@@ -44,6 +44,8 @@ func (s *Store) Flush() (index uint64, err error) {
 		return durable, nil
 	}
 	b := v.backend.Begin(v.applied.index, v.applied.term)
+	const fewMore = 8 // the journal, the chain and the applied position
+	b.Grow(int(v.tail.next-first) + len(changes) + fewMore)
 	keys, recordBytes := make([]byte, 0, (v.tail.next-first)*tombstoneBytes), 0
 	for i := first; i < v.tail.next; i++ {
 		e := v.tail.at(i)

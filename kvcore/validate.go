@@ -3,6 +3,7 @@ package kvcore
 import (
 	"fmt"
 	"maps"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -16,10 +17,20 @@ import (
 func Validate(req proto.Message, maxTxnOps int) error {
 	err := validateOp(req, maxTxnOps)
 	if t, ok := req.(*pb.TxnRequest); ok && err == nil {
-		if _, err = writeSetOf(t.Success); err == nil {
-			_, err = writeSetOf(t.Failure)
+		if err = checkDuplicates(t.Success); err == nil {
+			err = checkDuplicates(t.Failure)
 		}
 	}
+	return err
+}
+
+// checkDuplicates returns ErrDuplicateKey if a branch puts a key that it also changes otherwise.
+func checkDuplicates(ops []*pb.RequestOp) error {
+	mayPut := func(op *pb.RequestOp) bool { return op.GetRequestPut() != nil || op.GetRequestTxn() != nil }
+	if !slices.ContainsFunc(ops, mayPut) {
+		return nil
+	}
+	_, err := writeSetOf(ops)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // Errors of opening and committing.
@@ -137,6 +138,9 @@ func (b *Batch) Put(bucket Bucket, key, value []byte) {
 func (b *Batch) Delete(bucket Bucket, key []byte) {
 	b.Add(Change{bucket, key, nil})
 }
+
+// Grow makes room for n more changes.
+func (b *Batch) Grow(n int) { b.changes = slices.Grow(b.changes, n) }
 
 // Add adds changes, as Put or Delete does. It returns b.
 func (b *Batch) Add(changes ...Change) *Batch {
