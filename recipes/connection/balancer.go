@@ -39,14 +39,21 @@ const (
 )
 
 // gRPC finds balancers only by name, in a registry that is not safe to change after initialization.
-func init() { balancer.Register(balancerBuilder{}) }
+func init() {
+	balancer.Register(balancerBuilder{})
+	balancer.Register(briefBuilder{})
+}
 
 // useBalancer returns the dial options that select the balancer. A later service config replaces it.
 func useBalancer() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithDisableServiceConfig(), // that of etcd's resolver, which selects round robin
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"` + balancerName + `": {}}]}`),
+		selectBalancer(balancerName),
 	}
+}
+
+func selectBalancer(name string) grpc.DialOption {
+	return grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"` + name + `": {}}]}`)
 }
 
 // streamKey marks the context of a stream.
@@ -67,14 +74,22 @@ func (balancerBuilder) Name() string { return balancerName }
 
 // Build keeps a connection to each endpoint, as round robin does.
 func (balancerBuilder) Build(conn balancer.ClientConn, options balancer.BuildOptions) balancer.Balancer {
-	ordered := &orderedConn{ClientConn: conn, order: &memberOrder{ranks: map[string]float64{}}}
-	return endpointsharding.NewBalancer(ordered, options, balancer.Get(pickfirst.Name).Build, endpointsharding.Options{})
+	return newSharding(newOrderedConn(conn, func() {}), options)
+}
+
+func newSharding(conn balancer.ClientConn, options balancer.BuildOptions) balancer.Balancer {
+	return endpointsharding.NewBalancer(conn, options, balancer.Get(pickfirst.Name).Build, endpointsharding.Options{})
 }
 
 // orderedConn replaces each round-robin picker on its way to gRPC.
 type orderedConn struct {
 	balancer.ClientConn
-	order *memberOrder
+	order  *memberOrder
+	failed func() // called when a member has failed a request
+}
+
+func newOrderedConn(conn balancer.ClientConn, failed func()) *orderedConn {
+	return &orderedConn{ClientConn: conn, order: &memberOrder{ranks: map[string]float64{}}, failed: failed}
 }
 
 func (c *orderedConn) UpdateState(state balancer.State) {
@@ -87,7 +102,7 @@ func (c *orderedConn) UpdateState(state balancer.State) {
 
 	// Without a connection, gRPC's own picker makes requests wait, or tells them why they fail.
 	if len(connected) > 0 {
-		state.Picker = &picker{roundRobin: state.Picker, connected: connected, order: c.order}
+		state.Picker = &picker{roundRobin: state.Picker, connected: connected, order: c.order, failed: c.failed}
 	}
 	c.ClientConn.UpdateState(state)
 }
@@ -97,6 +112,7 @@ type picker struct {
 	roundRobin balancer.Picker
 	connected  map[string]balancer.Picker // by address; each picks the connection to that member
 	order      *memberOrder
+	failed     func()
 }
 
 func (p *picker) Pick(call balancer.PickInfo) (balancer.PickResult, error) {
@@ -110,6 +126,7 @@ func (p *picker) Pick(call balancer.PickInfo) (balancer.PickResult, error) {
 		done()
 		if !isServed(end.Err) {
 			p.order.moveToEnd(address)
+			p.failed()
 		}
 	}
 	return result, err

@@ -31,6 +31,18 @@ type countingMember struct {
 	illness atomic.Pointer[func(context.Context) error] // how it answers; nil: healthy
 }
 
+func newCountingMember() *countingMember {
+	m := new(countingMember)
+	m.answer = func(ctx context.Context) error {
+		m.calls.Add(1)
+		if illness := m.illness.Load(); illness != nil {
+			return (*illness)(ctx)
+		}
+		return nil
+	}
+	return m
+}
+
 func (m *countingMember) fail(illness func(context.Context) error) { m.illness.Store(&illness) }
 
 func silence(ctx context.Context) error {
@@ -48,14 +60,7 @@ type cluster struct {
 func newCluster(t *testing.T, size int, options ...grpc.DialOption) *cluster {
 	c, byAddress := &cluster{T: t}, map[string]*member{}
 	for i := range size {
-		m := new(countingMember)
-		m.answer = func(ctx context.Context) error {
-			m.calls.Add(1)
-			if illness := m.illness.Load(); illness != nil {
-				return (*illness)(ctx)
-			}
-			return nil
-		}
+		m := newCountingMember()
 		c.members = append(c.members, m)
 		byAddress["m"+strconv.Itoa(i)+":1"] = &m.member
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
+	"github.com/coordd/coordd/recipes/connection"
 )
 
 // Request is one run of a command. Methods that add a client or a time limit pass on a copy.
@@ -70,11 +72,24 @@ func (r Request) Connect(f func(Request) error) error { return r.ConnectTo(r.Add
 
 // ConnectTo is Connect for chosen endpoints.
 func (r Request) ConnectTo(endpoints []string, f func(Request) error) (err error) {
-	if r.Client, err = r.NewClient(endpoints...); err != nil {
+	if r.Client, err = r.newOwnClient(endpoints); err != nil {
 		return err
 	}
 	defer r.Close() // a broken connection does not matter once the response is here
 	return f(r)
+}
+
+// newOwnClient is NewClient for the request. A command that wraps another adds its start to each run of that, so it saves
+// what it can.
+func (r Request) newOwnClient(endpoints []string) (*clientv3.Client, error) {
+	cfg, err := r.Config()
+	if err != nil {
+		return nil, err
+	}
+	if r.WrapsChild {
+		cfg.DialOptions = slices.Concat(cfg.DialOptions, connection.Brief())
+	}
+	return r.NewClientWith(cfg, endpoints...)
 }
 
 // Timed runs f with a context that ends after the command timeout.
