@@ -8,36 +8,21 @@ import (
 	"errors"
 	"io"
 	"os"
-	"runtime/debug"
-	"time"
 	_ "time/tzdata" // schedules name time zones, and not every machine has their rules
 
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/locks"
+	_ "github.com/coordd/coordd/cmd/coordctl/internal/startup" // delays the garbage collector
 	"github.com/coordd/coordd/cmd/internal/manpages"
 	"github.com/coordd/coordd/cmd/internal/supervisor"
 )
 
 func main() {
-	collectLessAtFirst()
-
 	// etcdctl accepts any unambiguous prefix of a command's name, and scripts rely on that (`endpoint stat`).
 	cobra.EnablePrefixMatching = true
 	os.Exit(run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
-}
-
-// collectLessAtFirst delays the garbage collector during the first second. Most commands have ended by then, and their few
-// megabytes are not worth a collection.
-func collectLessAtFirst() {
-	if os.Getenv("GOGC") != "" {
-		return
-	}
-
-	const percent = 400
-	usual := debug.SetGCPercent(percent)
-	time.AfterFunc(time.Second, func() { debug.SetGCPercent(usual) })
 }
 
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash"
 	"hash/crc32"
 	"io"
 )
@@ -24,12 +25,13 @@ const (
 	recordBytes = 1 + 4 + 4               // of a record besides its key and value
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+// newChecksum builds its table on first use, which most runs of coordctl never reach.
+func newChecksum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
 
 // WriteDelta writes the records of bucket Key from the given key on, then all other
 // buckets, Meta last. It returns the number of bytes written.
 func WriteDelta(w io.Writer, c Content, from []byte) (written int64, err error) {
-	out, sum := bufio.NewWriter(w), crc32.New(castagnoli)
+	out, sum := bufio.NewWriter(w), newChecksum()
 	write := func(b []byte) {
 		n, failed := out.Write(b)
 		written, err = written+int64(n), failed
@@ -72,7 +74,7 @@ func ReadDelta(r io.Reader, record func(bucket Bucket, key, value []byte) error)
 }
 
 func readRecords(r *bufio.Reader, record func(bucket Bucket, key, value []byte) error) error {
-	sum := crc32.New(castagnoli)
+	sum := newChecksum()
 	in, head := io.TeeReader(r, sum), make([]byte, recordBytes)
 	magic, err := readBytes(in, uint32(len(deltaMagic)))
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -121,7 +122,9 @@ func (v *typedValue) setDuration(text string) error {
 }
 
 // etcdCommands are the commands whose numbers etcd, etcdctl or etcdutl read too. For those, a leading zero means octal.
-var etcdCommands = regexp.MustCompile(`^coordd|^coordctl( get| watch| lock| make-mirror| endpoint hashkv| snapshot restore)?$`)
+var etcdCommands = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^coordd|^coordctl( get| watch| lock| make-mirror| endpoint hashkv| snapshot restore)?$`)
+})
 
 func (v *typedValue) setNumber(text string) error {
 	parse := input.Count
@@ -138,7 +141,7 @@ func (v *typedValue) setNumber(text string) error {
 	if err != nil {
 		return err
 	}
-	if octal, err := strconv.ParseInt(text, 0, 64); err == nil && octal != n && etcdCommands.MatchString(v.cmd.CommandPath()) {
+	if octal, err := strconv.ParseInt(text, 0, 64); err == nil && octal != n && etcdCommands().MatchString(v.cmd.CommandPath()) {
 		v.warn(fmt.Errorf("%s is octal, as in etcd, and means %d: for %d, leave out the leading zero", text, octal, n))
 		n = octal
 	}

@@ -11,6 +11,7 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/coordd/coordd/coordd/certs"
 	"github.com/coordd/coordd/recipes/input"
@@ -20,11 +21,11 @@ import (
 const suffixLength = 8
 
 // applicationName fits into the name of a Secret and, with the suffix, into the 64 characters of a common name.
-var applicationName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?$`)
+var applicationName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?$`) })
 
 // CheckName returns an error unless an application can have the name.
 func CheckName(name string) error {
-	if !applicationName.MatchString(name) {
+	if !applicationName().MatchString(name) {
 		return fmt.Errorf("%q cannot name a Secret: use at most 50 lowercase letters, digits and inner hyphens", name)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
@@ -37,9 +38,11 @@ const (
 // These never change.
 var (
 	extensions = []string{kindBase: "db", kindLog: "log", kindDelta: "delta"}
-	seriesName = regexp.MustCompile(`^(\d{4,9})-([0-9a-f]+)$`)
-	fileName   = regexp.MustCompile(`^(\d{16})-(\d{16})-r(\d{1,19})-([0-9T.]+Z)\.(db|log|delta)$`)
-	partName   = regexp.MustCompile(`^[0-9a-f]{16}\.part$`)
+	seriesName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(\d{4,9})-([0-9a-f]+)$`) })
+	fileName   = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^(\d{16})-(\d{16})-r(\d{1,19})-([0-9T.]+Z)\.(db|log|delta)$`)
+	})
+	partName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[0-9a-f]{16}\.part$`) })
 )
 
 const nameTime = "20060102T150405.000Z"
@@ -67,7 +70,7 @@ func (f file) time() time.Time { return time.UnixMilli(f.millis).UTC() }
 
 // parseName returns false for a name that path does not make.
 func parseName(dir, name string) (file, bool) {
-	m := fileName.FindStringSubmatch(name)
+	m := fileName().FindStringSubmatch(name)
 	if m == nil {
 		return file{}, false
 	}
@@ -109,7 +112,7 @@ func (d Dir) scanNames() (all []*series, err error) {
 		return []*series{own}, nil
 	}
 	for _, name := range names {
-		m := seriesName.FindStringSubmatch(name)
+		m := seriesName().FindStringSubmatch(name)
 		if m == nil {
 			continue
 		}
@@ -230,7 +233,7 @@ func onlyGrew(before, now []file) bool {
 func (d Dir) removeParts() {
 	all, _ := d.scanNames()
 	for _, s := range all {
-		_ = disk.RemoveIf(d.FS, s.dir, partName.MatchString)
+		_ = disk.RemoveIf(d.FS, s.dir, partName().MatchString)
 	}
 }
 

@@ -276,7 +276,7 @@ func partsOf(d Dir) (names []string) {
 	for _, s := range must.Get(d.scan()) {
 		names = append(names, must.Get(d.FS.List(s.dir))...)
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return !partName.MatchString(name) })
+	return slices.DeleteFunc(names, func(name string) bool { return !partName().MatchString(name) })
 }
 
 func TestReportsFollowTheMembership(t *testing.T) {
