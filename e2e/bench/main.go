@@ -73,7 +73,7 @@ func run(t *experiment.T) {
 	b.etcd.duration = b.coordd.duration
 	setups := append([]setup{
 		headlineSetup(), goRecipeSetup(), production(b.shrink), lockClientSetup(*released), distantLockSetup(*released), equalWorkSetup(b.shrink),
-		memorySetup(b.shrink), diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink),
+		memorySetup(b.shrink), diskSetup(b.shrink, *released), failoverSetup(), observerSetup(b.shrink), commandSetup(),
 	}, slices.Concat(languageSetups(), plainSetups(b.shrink))...)
 	switch {
 	case *list:
