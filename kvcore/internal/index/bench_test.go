@@ -161,3 +161,25 @@ func BenchmarkMemory(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkMemoryOfAttempts reports what the key of a released lock takes until a compaction.
+func BenchmarkMemoryOfAttempts(b *testing.B) {
+	const attempts = 100_000
+	heapBytes := func() float64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return float64(stats.HeapAlloc)
+	}
+
+	for b.Loop() {
+		before, tree := heapBytes(), New()
+		for i := range int64(attempts) {
+			key := fmt.Appendf(nil, "/coordd/locks/shop/free-%d/q/w/%032x", i%64, i)
+			tree.Put(key, 100, Revision{Main: 2*i + 2})
+			tree.Delete(key, Revision{Main: 2*i + 3})
+		}
+		b.ReportMetric((heapBytes()-before)/attempts, "B/key")
+		runtime.KeepAlive(tree)
+	}
+}

@@ -24,10 +24,15 @@ type slot struct {
 func (s *slot) revision() int64 { return int64(s.main[0])<<32 | int64(s.main[1]) }
 
 // versions is the rest of a key's states.
+//
+// A key that was put once and then deleted, as each attempt of a lock is, needs no history. The put is packed into the fields
+// that a deletion does not use: its main revision is created, its sub revision is ^version, and the slot has its size.
 type versions struct {
 	created, version int64
-	past             *history // nil without older states
+	past             *history // nil without older states, and for a packed key
 }
+
+func (v *versions) isPacked() bool { return v.version < 0 }
 
 // history is the older states of a key.
 type history struct {
@@ -48,11 +53,34 @@ func (s *state) modified() Revision { return Revision{s.main, int64(s.sub)} }
 type item struct {
 	key []byte // immutable
 	state
-	past history
+	past history  // without states if the key is packed: use older to read them
+	put  [1]state // the only older state of a packed key; otherwise zero
+}
+
+func (it *item) isPacked() bool { return it.put[0].live() }
+
+// older returns the states before the newest one, oldest first. The result may point into the item.
+func (it *item) older() []state {
+	if it.isPacked() {
+		return it.put[:]
+	}
+	return it.past.states
+}
+
+// unpack gives a packed key a history that can change.
+func (it *item) unpack() {
+	if it.isPacked() {
+		it.past.states, it.put = []state{it.put[0]}, [1]state{}
+	}
 }
 
 // fresh reports whether the key has no state yet.
 func (it *item) fresh() bool { return it.main == 0 }
+
+// writtenOnce reports whether the only state of the key is the put that has created it.
+func (it *item) writtenOnce() bool {
+	return it.created == it.main && it.version == 1 && len(it.past.states) == 0
+}
 
 func (it *item) now() Key { return it.as(&it.state) }
 
@@ -78,7 +106,12 @@ func (it *item) bytes(s *state) int64 { return RecordBytes(len(it.key), int(s.si
 
 // change makes s the newest state.
 func (it *item) change(s state) {
-	if !it.fresh() {
+	switch {
+	case it.fresh():
+	case it.writtenOnce() && !s.live():
+		it.put[0], it.past.bytes = it.state, it.bytes(&it.state)
+	default:
+		it.unpack()
 		it.past = history{append(it.past.states, it.state), it.past.bytes + it.bytes(&it.state)}
 	}
 	it.state = s
@@ -86,7 +119,8 @@ func (it *item) change(s state) {
 
 // until returns how many of the older states began at or before main revision rev.
 func (it *item) until(rev int64) int {
-	return sort.Search(len(it.past.states), func(i int) bool { return it.past.states[i].main > rev })
+	older := it.older()
+	return sort.Search(len(older), func(i int) bool { return older[i].main > rev })
 }
 
 // at returns the key at main revision rev, if it was live then.
@@ -98,19 +132,19 @@ func (it *item) at(rev int64) (Key, bool) {
 	if n == 0 {
 		return Key{}, false
 	}
-	s := &it.past.states[n-1]
+	s := &it.older()[n-1]
 	return it.as(s), s.live()
 }
 
 // obsolete counts the oldest states that no reader at or after main revision rev can see:
 // those before the newest one at or before rev, and that one too if it is a deletion.
 func (it *item) obsolete(rev int64) int {
-	n, last := len(it.past.states)+1, &it.state
+	n, last := len(it.older())+1, &it.state
 	if it.main > rev {
 		if n = it.until(rev); n == 0 {
 			return 0
 		}
-		last = &it.past.states[n-1]
+		last = &it.older()[n-1]
 	}
 	if last.live() {
 		n--
@@ -120,6 +154,7 @@ func (it *item) obsolete(rev int64) int {
 
 // forget drops the oldest n states. If no state remains, the item is fresh again.
 func (it *item) forget(n int, drop func(rev Revision, tombstone bool)) {
+	it.unpack()
 	older := min(n, len(it.past.states))
 	for _, s := range it.past.states[:older] {
 		drop(s.modified(), !s.live())
@@ -151,13 +186,17 @@ func (s *items) name(i int) []byte {
 }
 
 // live reports whether key i is not deleted.
-func (s *items) live(i int) bool { return s.versions == nil || s.versions[i].version != 0 }
+func (s *items) live(i int) bool { return s.versions == nil || s.versions[i].version > 0 }
 
 // at returns key i.
 func (s *items) at(i int) item {
 	at := &s.slots[i]
 	it := item{key: s.name(i), state: state{main: at.revision(), sub: at.sub, size: at.size}}
 	switch {
+	case s.versions != nil && s.versions[i].isPacked():
+		v := &s.versions[i]
+		it.put[0] = state{main: v.created, created: v.created, version: 1, sub: uint32(^v.version), size: at.size}
+		it.size, it.past.bytes = 0, it.bytes(&it.put[0])
 	case s.versions != nil:
 		it.created, it.version = s.versions[i].created, s.versions[i].version
 		if past := s.versions[i].past; past != nil {
@@ -171,8 +210,7 @@ func (s *items) at(i int) item {
 
 // set changes the states of key i.
 func (s *items) set(i int, it item) {
-	writtenOnce := it.created == it.main && it.version == 1 && len(it.past.states) == 0
-	if s.versions == nil && !writtenOnce {
+	if s.versions == nil && !it.writtenOnce() {
 		all := make([]versions, len(s.slots), cap(s.slots))
 		for i := range all {
 			old := s.at(i)
@@ -182,12 +220,17 @@ func (s *items) set(i int, it item) {
 	}
 	at := &s.slots[i]
 	at.main, at.sub, at.size = [2]uint32{uint32(it.main >> 32), uint32(it.main)}, it.sub, it.size
-	if s.versions != nil {
+
+	switch {
+	case s.versions == nil:
+	case it.isPacked():
+		put := &it.put[0]
+		s.versions[i], at.size = versions{put.main, ^int64(put.sub), nil}, put.size
+	case len(it.past.states) > 0:
+		past := it.past
+		s.versions[i] = versions{it.created, it.version, &past}
+	default:
 		s.versions[i] = versions{it.created, it.version, nil}
-		if len(it.past.states) > 0 {
-			past := it.past
-			s.versions[i].past = &past
-		}
 	}
 }
 

@@ -34,7 +34,7 @@ func (s Reader) History(key []byte, from int64) iter.Seq2[Revision, bool] {
 		if !ok || it.main < from {
 			return
 		}
-		for _, s := range it.past.states[it.until(from-1):] {
+		for _, s := range it.older()[it.until(from-1):] {
 			if !yield(s.modified(), !s.live()) {
 				return
 			}
@@ -48,8 +48,8 @@ func (s Reader) History(key []byte, from int64) iter.Seq2[Revision, bool] {
 func (s Reader) UnchangedUntil(key, end []byte, from int64, limit int) int64 {
 	until := int64(math.MaxInt64)
 	_, isLarge := s.top.first(spanOf(key, end), func(*child) bool { return true }, func(it item) bool {
-		if n := it.until(from - 1); n < len(it.past.states) {
-			until = min(until, it.past.states[n].main)
+		if n := it.until(from - 1); n < len(it.older()) {
+			until = min(until, it.older()[n].main)
 		} else if it.main >= from {
 			until = min(until, it.main)
 		}

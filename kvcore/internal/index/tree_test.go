@@ -541,3 +541,35 @@ func TestKeysThatAscendSideBySide(t *testing.T) {
 		moment.check(t, rng)
 	}
 }
+
+// A key that was put once and deleted is stored in another form than the others, until it is put again.
+func TestDeletedKeyKeepsItsPut(t *testing.T) {
+	key, put, deletion, again := []byte("k"), Revision{2, 7}, Revision{4, 1}, Revision{6, 0}
+	tree := New()
+	tree.Put(key, 100, put)
+	tree.Delete(key, deletion)
+	deleted := tree.Snapshot()
+	tree.Put(key, 5, again)
+
+	for name, row := range map[string]struct {
+		snapshot Snapshot
+		history  map[Revision]bool
+	}{
+		"deleted":   {deleted, map[Revision]bool{put: false, deletion: true}},
+		"put again": {tree.Snapshot(), map[Revision]bool{put: false, deletion: true, again: false}},
+	} {
+		s := row.snapshot
+		if got := maps.Collect(s.History(key, 0)); !maps.Equal(got, row.history) {
+			t.Errorf("%s: the history is %v, want %v", name, got, row.history)
+		}
+		if got, ok := s.Get(key, 3); !ok || !sameKey(got, Key{Key: key, Created: 2, Modified: put, Version: 1}) {
+			t.Errorf("%s: before its deletion the key is %v, %t", name, got, ok)
+		}
+		if got := s.UnchangedUntil(key, []byte("l"), 1, 10); got != put.Main {
+			t.Errorf("%s: the first change is at %d, want %d", name, got, put.Main)
+		}
+		if got, want := s.Usage(key, []byte("l")).History, RecordBytes(1, 100)+RecordBytes(1, 0); got != want {
+			t.Errorf("%s: the history takes %d bytes, want %d", name, got, want)
+		}
+	}
+}
