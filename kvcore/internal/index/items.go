@@ -322,7 +322,7 @@ func (s *items) part(from, to int) items {
 	return p
 }
 
-// push appends a key, which must be above all others. Nobody else may share the names.
+// push appends a key, which must be above all others.
 func (s *items) push(it item) {
 	s.names = append(s.names, it.key...)
 	s.slots = append(s.slots, slot{end: uint32(len(s.names))})
