@@ -6,7 +6,7 @@ import { ClosedError, Code, isRefusal, LostError, messageOf } from "./errors.js"
 import type { Hold } from "./hold.js";
 import { MaxHold } from "./maxhold.js";
 import { passwordRetryMs } from "./password.js";
-import type { Participant, Session } from "./session.js";
+import { lockScope, type Participant, type Session } from "./session.js";
 import { abortable, onAbort, updateOnRead } from "./signals.js";
 import { now, onDeadline } from "./time.js";
 import type { CallOptions, Transport } from "./transport.js";
@@ -33,6 +33,11 @@ export interface Target {
   no_etcd_key?: true | undefined;
   reason?: string | undefined;
   identity?: string;
+}
+
+/** Returns which idle sessions an attempt may use. */
+export function scopeOf({ kind, name }: Target): string {
+  return kind === "lock" || kind === "shared_lock" ? lockScope : `${kind} ${name}`;
 }
 
 export interface Outcome {
@@ -305,10 +310,10 @@ export class Attempt implements Participant {
     }
   }
 
-  /** An idle session has keys of earlier names. A user who may no longer write one of them cannot use it. */
+  /** An idle session has keys of earlier attempts. They count toward limits, and their permission may have ended. */
   #mayBlameSession(error: unknown): boolean {
     if (!this.#followsIdleTime || this.#progress !== "sent") return false;
-    return isRefusal(error, Code.aborted) || isRefusal(error, Code.permissionDenied);
+    return [Code.aborted, Code.permissionDenied, Code.resourceExhausted].some((code) => isRefusal(error, code));
   }
 
   /** Notices a loss whose timer has not run yet. */

@@ -1,7 +1,10 @@
 // Sessions of coord.v1. A session ends with the last of its attempts, and with it whatever failed calls have left.
 //
 // But if the cluster has recorded the release of each attempt, the session becomes idle. It holds nothing, and no late
-// call can change that. The next attempt gets it. It is never renewed: it ends when its renewal is due.
+// call can change that. The next attempt of the same scope gets it. It is never renewed: it ends when its renewal is due.
+//
+// Released attempts leave keys on the lease, and only a user who may write all keys of a lease can add one. Others add
+// the grant of a semaphore or an election, so each of these is a scope of its own. All locks have one scope.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Connections, Reply } from "./connections.js";
@@ -21,9 +24,10 @@ const checkMs = 50;
 const maxUnsharedSessions = 16;
 const attemptsPerSharedSession = 32;
 /** An attempt leaves keys until its session ends, and a member checks the permission for all of them at each write. */
-const maxAttemptsEver = 256;
+const maxAttemptsEver = 64;
 /** How long the end of a client waits for its idle sessions to close. They hold nothing, and expire otherwise. */
 const maxIdleCloseMs = 1000;
+export const lockScope = "locks";
 
 /** What a session knows of an attempt. */
 export interface Participant {
@@ -65,15 +69,23 @@ export class Sessions {
   ) {}
 
   /** Returns the session for a new attempt, which must join it at once. */
-  pick(): Session {
-    for (const session of this.#live) if (session.hasRoom()) return session;
-    return this.open();
+  pick(scope: string): Session {
+    for (const session of this.#live) {
+      if (session.isIdle && session.scope !== scope) continue;
+      if (session.hasRoom()) return session;
+    }
+    return this.open(scope);
   }
 
   /** Is `pick` with a new session. */
-  open(): Session {
-    const capacity = this.#live.size < maxUnsharedSessions ? 1 : attemptsPerSharedSession;
-    const session = new Session(this.transport, this.options, capacity);
+  open(scope: string): Session {
+    // Idle sessions are no reason to share one.
+    if (this.#live.size >= maxUnsharedSessions) for (const session of this.#live) void session.closeIfIdle();
+
+    const session =
+      this.#live.size < maxUnsharedSessions
+        ? new Session(this.transport, this.options, 1, scope)
+        : new Session(this.transport, this.options, attemptsPerSharedSession, lockScope); // it may get any names
     this.#live.add(session);
     session.ended.addEventListener("abort", () => this.#live.delete(session));
     return session;
@@ -109,6 +121,7 @@ export class Session {
     private readonly transport: Transport,
     readonly options: SessionOptions,
     private readonly capacity: number,
+    readonly scope: string,
   ) {
     this.#connections = transport.reserve();
     this.opened = this.#open();

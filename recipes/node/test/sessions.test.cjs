@@ -34,20 +34,30 @@ test("a free lock is two calls, and close ends the idle session", async (t) => {
   assert.deepEqual(calls, ["open", "acquire", "release", "acquire", "release", "close"]);
 });
 
-test("members let all kinds of holds use one session", async (t) => {
+test("locks share an idle session, but each semaphore and election has its own", async (t) => {
   const paths = [];
   const note = ({ request }) => paths.push(request.path.split("/").pop());
   subscribe("http.client.request.start", note);
   t.after(() => unsubscribe("http.client.request.start", note));
 
   const client = connect();
-  await client.lock(t.name, nothing);
-  await client.semaphore(`${t.name} slots`, { limit: 1 }, nothing);
-  await client.lead(`${t.name} leader`, "v", nothing);
+  for (const round of [1, 2]) {
+    await client.lock(`${t.name} ${round}`, nothing);
+    await client.semaphore(`${t.name} slots`, { limit: 1 }, nothing);
+    await client.lead(`${t.name} leader`, "v", nothing);
+  }
   await client.close();
 
   const count = (call) => paths.filter((path) => path === call).length;
-  assert.deepEqual(["open", "renew", "release", "close"].map(count), [1, 0, 3, 1]);
+  assert.deepEqual(["open", "renew", "release", "close"].map(count), [3, 0, 6, 3]);
+});
+
+test("idle sessions of many semaphores do not pile up", async (t) => {
+  const { client, calls } = await connectToReporting(t);
+  for (let i = 0; i < 40; i++) await client.semaphore(`s${i}`, { limit: 1 }, nothing);
+
+  const count = (call) => calls.filter((method) => method === call).length;
+  assert.deepEqual(["open", "close"].map(count), [40, 32]);
 });
 
 test("an idle session lets the process exit", async ({ name }) => {
@@ -73,7 +83,7 @@ test("an idle session is not used once its renewal is due", async (t) => {
   assert.deepEqual(calls, ["open", "acquire", "release", "open", "acquire", "release"]);
 });
 
-for (const [refusal, code] of Object.entries({ ended: 10, denied: 7 })) {
+for (const [refusal, code] of Object.entries({ ended: 10, denied: 7, "over a limit": 8 })) {
   test(`a try replaces an idle session that is ${refusal}`, async (t) => {
     let refused;
     const { client } = await connectToReporting(t, (_, { session }) =>

@@ -28,7 +28,8 @@ Costs and limits:
 - The callers of one client queue for each name inside the process, in order. Only the first one waits in the cluster
   and shows in "coordctl locks". Each gets its own grant and token, so other hosts get their turn in between.
 - A free lock and its release cost two calls and two commits. Its session then serves the next lock, for up to a third
-  of ttl. Opening and closing a session cost a call and a commit each.
+  of ttl. That of a semaphore or an election serves only the same one again. Opening and closing a session cost a call
+  and a commit each.
 - Each hold has a session, until a client has 16. Then up to 32 holds share one, so revoking its lease ends them all.
   A hold is also lost if its user loses the permission for a name that the session had before.
 - With several endpoints, a wait of more than 0.5 s also polls a second member, so that a silent one does not delay the

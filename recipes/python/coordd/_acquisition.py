@@ -175,6 +175,8 @@ class Acquisition:
                 if grant := await self._await_grant(self._attempt, waiter):
                     return grant
                 if self._attempt.needs_new_session:  # Even a single try gets that.
+                    self._attempt.discard()
+                    await self._wait(self._attempt.closed)  # The keys of its session may be in the way.
                     may_join = False
                     continue
                 if now() >= self.deadline:

@@ -16,9 +16,19 @@ class IdleSessionTest(AsyncTest):
     async def test_free_lock_is_two_calls(self) -> None:
         await self.use(self.client.lock(self.name))
         await self.use(self.client.lock(self.name + " other", shared=True))
-        await self.use(self.client.semaphore(self.name + " slots", limit=1))
         await self.client.close()
-        self.assertEqual(self.network.answered, [OPEN, *[ACQUIRE, RELEASE] * 3, CLOSE])
+        self.assertEqual(self.network.answered, [OPEN, *[ACQUIRE, RELEASE] * 2, CLOSE])
+
+    async def test_each_semaphore_has_its_own_session(self) -> None:
+        await self.use(self.client.lock(self.name))
+        for suffix in "abab":
+            await self.use(self.client.semaphore(self.name + suffix, limit=1))
+        self.assertEqual(self.network.answered, [*[OPEN, ACQUIRE, RELEASE] * 3, *[ACQUIRE, RELEASE] * 2])
+
+    async def test_idle_sessions_of_many_semaphores_do_not_pile_up(self) -> None:
+        for i in range(20):
+            await self.use(self.client.semaphore(f"{self.name} {i}", limit=1))
+        await until(lambda: self.network.answered.count(CLOSE) >= 15)
 
     def test_end_of_a_blocking_client_closes_its_idle_session(self) -> None:
         for end in coordd.Client.close, coordd.Client.shutdown:
@@ -58,13 +68,19 @@ class IdleSessionTest(AsyncTest):
         await self.use(self.client.lock(self.name, wait=0))
 
     async def test_try_replaces_an_idle_session_that_is_denied(self) -> None:
+        await self.try_after_refusal(coordd.RefusedError("permission denied", 7))
+
+    async def test_try_replaces_an_idle_session_that_is_over_a_limit(self) -> None:
+        await self.try_after_refusal(coordd.RefusedError("too many keys", 8))
+
+    async def try_after_refusal(self, refusal: coordd.RefusedError) -> None:
         async with self.client.lock(self.name) as hold:
             forbidden = hold._grant.attempt.session.id
         call = self.client._core.transport.call
 
         def deny(method: str, request: dict[str, Any], *more: Any) -> tuple[dict[str, Any], float]:
             if request.get("session") == forbidden:
-                raise coordd.RefusedError("permission denied", 7)
+                raise refusal
             return call(method, request, *more)
 
         with mock.patch.object(self.client._core.transport, "call", deny):
