@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { checkResult } from "./arguments.js";
-import { Attempt, type Outcome, scopeOf, type Target } from "./attempt.js";
+import { Attempt, type Outcome, type Target } from "./attempt.js";
 import {
   BusyError,
   CertificateError,
@@ -103,11 +103,10 @@ export class Acquisition implements Waiter, Holder {
     try {
       this.#warnIfNested();
       await this.#enterQueue();
-      const scope = scopeOf(this.target);
       let needsNewSession = false; // even a single try gets that
       do {
         this.#interrupt.signal.throwIfAborted();
-        const session: Session = needsNewSession ? sessions.open(scope) : sessions.pick(scope);
+        const session: Session = needsNewSession ? sessions.open(this.key) : sessions.pick(this.key);
         const attempt = new Attempt(transport, session, this.target, this.#interrupt.signal);
         try {
           const hold = await this.#acquire(attempt);

@@ -6,7 +6,7 @@ import { ClosedError, Code, isRefusal, LostError, messageOf } from "./errors.js"
 import type { Hold } from "./hold.js";
 import { MaxHold } from "./maxhold.js";
 import { passwordRetryMs } from "./password.js";
-import { lockScope, type Participant, type Session } from "./session.js";
+import type { Participant, Session } from "./session.js";
 import { abortable, onAbort, updateOnRead } from "./signals.js";
 import { now, onDeadline } from "./time.js";
 import type { CallOptions, Transport } from "./transport.js";
@@ -33,11 +33,6 @@ export interface Target {
   no_etcd_key?: true | undefined;
   reason?: string | undefined;
   identity?: string;
-}
-
-/** Returns which idle sessions an attempt may use. */
-export function scopeOf({ kind, name }: Target): string {
-  return kind === "lock" || kind === "shared_lock" ? lockScope : `${kind} ${name}`;
 }
 
 export interface Outcome {
@@ -310,7 +305,7 @@ export class Attempt implements Participant {
     }
   }
 
-  /** An idle session has keys of earlier attempts. They count toward limits, and their permission may have ended. */
+  /** An idle session may have ended, and its keys may be over a limit or have lost their permission. */
   #mayBlameSession(error: unknown): boolean {
     if (!this.#followsIdleTime || this.#progress !== "sent") return false;
     return [Code.aborted, Code.permissionDenied, Code.resourceExhausted].some((code) => isRefusal(error, code));

@@ -1,10 +1,10 @@
 // Sessions of coord.v1. A session ends with the last of its attempts, and with it whatever failed calls have left.
 //
-// But if the cluster has recorded the release of each attempt, the session becomes idle. It holds nothing, and no late
-// call can change that. The next attempt of the same scope gets it. It is never renewed: it ends when its renewal is due.
+// But a session that is not shared becomes idle if the cluster has recorded the release of each attempt. It holds
+// nothing, and no late call can change that. It is never renewed: it ends when its renewal is due.
 //
-// Released attempts leave keys on the lease, and only a user who may write all keys of a lease can add one. Others add
-// the grant of a semaphore or an election, so each of these is a scope of its own. All locks have one scope.
+// The next attempt at the same recipe and name gets an idle session, and no other does. Released attempts leave keys on
+// the lease, which would tie a hold to the permissions and the limits of other names.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Connections, Reply } from "./connections.js";
@@ -23,11 +23,10 @@ const checkMs = 50;
 /** So many sessions have one attempt each. Further ones are shared, or their renewals would overload the event loop. */
 const maxUnsharedSessions = 16;
 const attemptsPerSharedSession = 32;
-/** An attempt leaves keys until its session ends, and a member checks the permission for all of them at each write. */
+/** An attempt leaves a key until its session ends. */
 const maxAttemptsEver = 64;
 /** How long the end of a client waits for its idle sessions to close. They hold nothing, and expire otherwise. */
 const maxIdleCloseMs = 1000;
-export const lockScope = "locks";
 
 /** What a session knows of an attempt. */
 export interface Participant {
@@ -68,24 +67,19 @@ export class Sessions {
     private readonly options: SessionOptions,
   ) {}
 
-  /** Returns the session for a new attempt, which must join it at once. */
-  pick(scope: string): Session {
-    for (const session of this.#live) {
-      if (session.isIdle && session.scope !== scope) continue;
-      if (session.hasRoom()) return session;
-    }
-    return this.open(scope);
+  /** Returns the session for a new attempt, which must join it at once. The key stands for its recipe and name. */
+  pick(key: string): Session {
+    for (const session of this.#live) if (session.serves(key) && session.hasRoom()) return session;
+    return this.open(key);
   }
 
   /** Is `pick` with a new session. */
-  open(scope: string): Session {
+  open(key: string): Session {
     // Idle sessions are no reason to share one.
     if (this.#live.size >= maxUnsharedSessions) for (const session of this.#live) void session.closeIfIdle();
 
-    const session =
-      this.#live.size < maxUnsharedSessions
-        ? new Session(this.transport, this.options, 1, scope)
-        : new Session(this.transport, this.options, attemptsPerSharedSession, lockScope); // it may get any names
+    const capacity = this.#live.size < maxUnsharedSessions ? 1 : attemptsPerSharedSession;
+    const session = new Session(this.transport, this.options, capacity, key);
     this.#live.add(session);
     session.ended.addEventListener("abort", () => this.#live.delete(session));
     return session;
@@ -109,7 +103,7 @@ export class Session {
   #hasConnections = true;
   #joined = 0;
   #retired = false; // it takes no further attempts
-  #mayIdle = true;
+  #mayIdle: boolean;
   #deadline = Infinity;
   #renewalDue = Infinity;
   #renewalTimer: NodeJS.Timeout | undefined;
@@ -121,8 +115,9 @@ export class Session {
     private readonly transport: Transport,
     readonly options: SessionOptions,
     private readonly capacity: number,
-    readonly scope: string,
+    private readonly firstKey: string,
   ) {
+    this.#mayIdle = capacity === 1;
     this.#connections = transport.reserve();
     this.opened = this.#open();
   }
@@ -138,6 +133,10 @@ export class Session {
 
   get isIdle(): boolean {
     return this.#participants.size === 0 && !this.ended.aborted;
+  }
+
+  serves(key: string): boolean {
+    return this.capacity > 1 || key === this.firstKey;
   }
 
   hasRoom(): boolean {

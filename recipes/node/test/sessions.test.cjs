@@ -29,32 +29,33 @@ const releaseAnswers = (answer) => (method) => (method === "release" ? answer : 
 test("a free lock is two calls, and close ends the idle session", async (t) => {
   const { client, calls } = await connectToReporting(t);
   await client.lock("a", nothing);
-  await client.lock("b", nothing);
+  await client.lock("a", nothing);
   await client.close();
   assert.deepEqual(calls, ["open", "acquire", "release", "acquire", "release", "close"]);
 });
 
-test("locks share an idle session, but each semaphore and election has its own", async (t) => {
+test("an idle session serves only the same recipe and name", async (t) => {
   const paths = [];
   const note = ({ request }) => paths.push(request.path.split("/").pop());
   subscribe("http.client.request.start", note);
   t.after(() => unsubscribe("http.client.request.start", note));
 
   const client = connect();
-  for (const round of [1, 2]) {
-    await client.lock(`${t.name} ${round}`, nothing);
+  for (let round = 0; round < 2; round++) {
+    await client.lock(t.name, nothing);
+    await client.lock(`${t.name} other`, nothing);
     await client.semaphore(`${t.name} slots`, { limit: 1 }, nothing);
     await client.lead(`${t.name} leader`, "v", nothing);
   }
   await client.close();
 
   const count = (call) => paths.filter((path) => path === call).length;
-  assert.deepEqual(["open", "renew", "release", "close"].map(count), [3, 0, 6, 3]);
+  assert.deepEqual(["open", "renew", "release", "close"].map(count), [4, 0, 8, 4]);
 });
 
-test("idle sessions of many semaphores do not pile up", async (t) => {
+test("idle sessions of many names do not pile up", async (t) => {
   const { client, calls } = await connectToReporting(t);
-  for (let i = 0; i < 40; i++) await client.semaphore(`s${i}`, { limit: 1 }, nothing);
+  for (let i = 0; i < 40; i++) await client.lock(`order ${i}`, nothing);
 
   const count = (call) => calls.filter((method) => method === call).length;
   assert.deepEqual(["open", "close"].map(count), [40, 32]);

@@ -27,11 +27,10 @@ Costs and limits:
   overloaded machine. Raise ttl in those cases.
 - The callers of one client queue for each name inside the process, in order. Only the first one waits in the cluster
   and shows in "coordctl locks". Each gets its own grant and token, so other hosts get their turn in between.
-- A free lock and its release cost two calls and two commits. Its session then serves the next lock, for up to a third
-  of ttl. That of a semaphore or an election serves only the same one again. Opening and closing a session cost a call
-  and a commit each.
+- A free lock and its release cost two calls and two commits. For up to a third of ttl, its session then serves the
+  next lock of the same name. Opening and closing a session cost a call and a commit each.
 - Each hold has a session, until a client has 16. Then up to 32 holds share one, so revoking its lease ends them all.
-  A hold is also lost if its user loses the permission for a name that the session had before.
+  A hold is also lost if its user loses the permission for another name that its shared session has had.
 - With several endpoints, a wait of more than 0.5 s also polls a second member, so that a silent one does not delay the
   grant. If a client waits for more than 32 names, some or all of them poll only one member.
 - A client makes at most 208 calls at a time, each with a thread and a connection. If it waits for more than 128

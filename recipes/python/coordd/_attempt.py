@@ -10,7 +10,7 @@ from ._pool import Pool
 from ._request import Request
 from ._runtime import Runtime
 from ._scheduler import first
-from ._session import LOCK_SCOPE, RETRY_SECONDS, Claim, Session
+from ._session import RETRY_SECONDS, Claim, Session
 
 _MAX_RETRY_SECONDS = 3
 
@@ -21,7 +21,7 @@ class Attempt(Claim):
     session: Session  # join or open sets it.
 
     def __init__(self, runtime: Runtime, request: Request) -> None:
-        super().__init__(request.name, LOCK_SCOPE if request.kind == "lock" else f"{request.kind} {request.name}")
+        super().__init__(request.name, request.kind)
         self.closed: Future[None] = Future()
         self.needs_new_session = False  # Its first call was refused, and the idle session may be the cause.
         self.release_reports = False  # The answer to its release will say whether the hold has lasted.
@@ -120,7 +120,7 @@ class Attempt(Claim):
         self._runtime.scheduler.spawn(self._run)
 
     def _may_blame_session(self, refusal: RefusedError) -> bool:
-        """An idle session has keys of earlier claims. They count toward limits, and their permission may have ended."""
+        """An idle session may have ended, and its keys may be over a limit or have lost their permission."""
         is_first_use = self.follows_idle_time and not self._has_entered
         return is_first_use and refusal.code in (ABORTED, PERMISSION_DENIED, RESOURCE_EXHAUSTED)
 

@@ -3,11 +3,11 @@
 An acquisition usually has a session to itself, so whatever a failed call has left in the store ends with that
 session. But a busy machine cannot renew a thousand sessions in time. So a client that has many shares the further ones.
 
-A session is idle if the cluster has recorded the release of each of its claims. It holds nothing, and no late call can
-change that. The next claim of the same scope gets it. It is never renewed: it ends when its renewal is due.
+A session that is not shared is idle if the cluster has recorded the release of each of its claims. It holds nothing,
+and no late call can change that. It is never renewed: it ends when its renewal is due.
 
-Released claims leave keys on the lease, and only a user who may write all keys of a lease can add one. Others add the
-grant of a semaphore or an election, so each of these is a scope of its own. All locks have one scope.
+The next claim of the same recipe and name gets an idle session, and no other does. Released claims leave keys on the
+lease, which would tie a hold to the permissions and the limits of other names.
 """
 
 from __future__ import annotations
@@ -40,7 +40,6 @@ _MAX_GRACE_SECONDS = 1
 _MAX_UNSHARED_SESSIONS = 16
 _MAX_CLAIMS = 32  # A member checks the holds of a renewal one after another.
 _MAX_CLAIMS_EVER = 64  # Each leaves a key until the session ends.
-LOCK_SCOPE = "locks"
 
 
 class Notice(Future[T]):
@@ -57,7 +56,7 @@ class Claim:
     """A wait or hold, as its session knows it."""
 
     name: str
-    scope: str
+    kind: str
     fields: JSON = field(default_factory=dict)  # They name it in calls to the cluster.
     token: str = ""  # It is set at the grant.
     expires: float = math.inf  # The hold is lost at this time, because of max_hold.
@@ -74,18 +73,18 @@ class Session:
     Any thread may use it, but the Standby only its attributes, holds, is_overdue and renew_quietly.
     """
 
-    def __init__(self, runtime: Runtime, since: float, scope: str, *, shared: bool) -> None:
+    def __init__(self, runtime: Runtime, since: float, claim: Claim, *, shared: bool) -> None:
         """Open a session with a blocking call."""
         options = runtime.options
         opened, sent = runtime.starts.call("sessions/open", {"ttl_seconds": options.ttl}, options.timeout, since)
         self.id: str = opened["session"]
         self.shared = shared
-        self.scope = LOCK_SCOPE if shared else scope  # A shared one may have had any names.
+        self._purpose = claim.kind, claim.name
         self.grace = min(options.ttl / 10, _MAX_GRACE_SECONDS)  # Holders have this long to stop before the lease ends.
         self.suspect = False  # A call was aborted, so the session may have ended.
         self.claims: set[Claim] = set()  # Only Sessions changes claims, claims_ever and may_idle.
         self.claims_ever = 0
-        self.may_idle = True
+        self.may_idle = not shared
         self.discarded: Future[None] = Future()  # Setting it closes the session in the background.
         self.closed: Future[None] = Future()  # The cluster was told of the end, or has not answered the first call.
         self._runtime = runtime
@@ -96,6 +95,9 @@ class Session:
         self._validity = self._validity_of(opened)
         self.deadline: float = sent + self._validity  # Only a renewal that ends before it can move it.
         runtime.scheduler.spawn(self._run)
+
+    def serves(self, claim: Claim) -> bool:
+        return self.shared or self._purpose == (claim.kind, claim.name)
 
     def has_room(self) -> bool:
         full = len(self.claims) >= _MAX_CLAIMS or self.claims_ever >= _MAX_CLAIMS_EVER
@@ -253,11 +255,8 @@ class Sessions:
         """Give a claim to an open session, if one has room."""
         with self._lock:
             for session in self._open:
-                is_idle = not session.claims
-                if is_idle and session.scope != claim.scope:
-                    continue
-                if session.has_room():
-                    claim.follows_idle_time = is_idle
+                if session.serves(claim) and session.has_room():
+                    claim.follows_idle_time = not session.claims
                     return self._add(session, claim)
         return None
 
@@ -267,7 +266,7 @@ class Sessions:
             for other in self.all():
                 self.end_if_idle(other)
 
-        session = Session(self._runtime, since, claim.scope, shared=len(self._open) >= _MAX_UNSHARED_SESSIONS)
+        session = Session(self._runtime, since, claim, shared=len(self._open) >= _MAX_UNSHARED_SESSIONS)
         with self._lock:
             self._open.add(session)
             if self._standby:

@@ -15,19 +15,20 @@ OPEN, ACQUIRE, RENEW, RELEASE, CLOSE = (f"sessions/{call}" for call in ("open", 
 class IdleSessionTest(AsyncTest):
     async def test_free_lock_is_two_calls(self) -> None:
         await self.use(self.client.lock(self.name))
-        await self.use(self.client.lock(self.name + " other", shared=True))
+        await self.use(self.client.lock(self.name, shared=True))
         await self.client.close()
         self.assertEqual(self.network.answered, [OPEN, *[ACQUIRE, RELEASE] * 2, CLOSE])
 
-    async def test_each_semaphore_has_its_own_session(self) -> None:
-        await self.use(self.client.lock(self.name))
-        for suffix in "abab":
-            await self.use(self.client.semaphore(self.name + suffix, limit=1))
-        self.assertEqual(self.network.answered, [*[OPEN, ACQUIRE, RELEASE] * 3, *[ACQUIRE, RELEASE] * 2])
+    async def test_idle_session_serves_only_the_same_recipe_and_name(self) -> None:
+        for _ in range(2):
+            await self.use(self.client.lock(self.name))
+            await self.use(self.client.lock(self.name + " other"))
+            await self.use(self.client.semaphore(self.name + " slots", limit=1))
+        self.assertEqual(self.network.answered, [*[OPEN, ACQUIRE, RELEASE] * 3, *[ACQUIRE, RELEASE] * 3])
 
-    async def test_idle_sessions_of_many_semaphores_do_not_pile_up(self) -> None:
+    async def test_idle_sessions_of_many_names_do_not_pile_up(self) -> None:
         for i in range(20):
-            await self.use(self.client.semaphore(f"{self.name} {i}", limit=1))
+            await self.use(self.client.lock(f"{self.name} {i}"))
         await until(lambda: self.network.answered.count(CLOSE) >= 15)
 
     def test_end_of_a_blocking_client_closes_its_idle_session(self) -> None:
