@@ -100,29 +100,46 @@ func TestSemaphoreGrantRestsOnWhatIs(t *testing.T) {
 		},
 		"a lower limit": func(f *fixture, s *Semaphore) error { return s.SetLimit(f.Context(), 0) },
 	} {
-		t.Run(what, func(t *testing.T) {
-			f := newFixture(t)
-			other := f.semaphore(f.session, 1)
-			if err := other.SetLimit(t.Context(), 1); err != nil {
-				t.Fatal(err)
-			}
-			var faults faults
-			s := f.semaphore(openSession(t, dial(t, startServer(t), faults.option()), 60), 1)
-			faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
-				if !isGrant(req) {
-					return send(ctx)
-				}
-				faults.set(nil)
-				if err := happens(f, other); err != nil {
-					return err
-				}
-				return send(ctx)
-			})
-			_, err := s.TryAcquire(t.Context(), 1)
-			if !errors.Is(err, ErrLocked) && !errors.Is(err, ErrWeightExceedsLimit) {
-				t.Errorf("TryAcquire after the change: %v, want a refusal", err)
-			}
-		})
+		t.Run(what+", unused", func(t *testing.T) { testChangeBeforeGrant(t, 0, happens) })
+		t.Run(what+", in use", func(t *testing.T) { testChangeBeforeGrant(t, 1, happens) })
+	}
+}
+
+// testChangeBeforeGrant lets something happen just before the grant of the last free slot, while other slots are held.
+func testChangeBeforeGrant(t *testing.T, held int64, happens func(f *fixture, s *Semaphore) error) {
+	f := newFixture(t)
+	other := f.semaphore(f.session, held+1)
+	if err := other.SetLimit(t.Context(), held+1); err != nil {
+		t.Fatal(err)
+	}
+	for range held {
+		if _, err := other.Acquire(t.Context(), 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	var faults faults
+	s := f.semaphore(openSession(t, dial(t, startServer(t), faults.option()), 60), held+1)
+	fastPathWillFail := held > 0
+	faults.set(func(ctx context.Context, req *pb.TxnRequest, send func(context.Context) error) error {
+		if !isGrant(req) {
+			return send(ctx)
+		}
+		if fastPathWillFail {
+			fastPathWillFail = false
+			return send(ctx)
+		}
+
+		faults.set(nil)
+		if err := happens(f, other); err != nil {
+			return err
+		}
+		return send(ctx)
+	})
+
+	_, err := s.TryAcquire(t.Context(), 1)
+	if !errors.Is(err, ErrLocked) && !errors.Is(err, ErrWeightExceedsLimit) {
+		t.Errorf("TryAcquire after the change: %v, want a refusal", err)
 	}
 }
 
