@@ -34,9 +34,11 @@ func headlineSetup() setup {
 	twoRequests := alone(requests, 2)
 	all := []*workload{
 		{Name: "headline: 64 free locks", measure: freeLocks(lockPrefix), targets: []target{
-			twoRequests, atLeast(perSecond, 1.1), atMost(cpuPerOp, 0.65), atMost(clientCPU, 2.1),
+			twoRequests, atLeast(perSecond, 1.6), atMost(cpuPerOp, 0.65), atMost(clientCPU, 2.1),
 		}},
-		{Name: "headline: 64 free locks in both layouts", measure: freeLocks(dataPrefix), targets: []target{twoRequests}},
+		{Name: "headline: 64 free locks in both layouts", measure: freeLocks(dataPrefix), targets: []target{
+			twoRequests, atLeast(perSecond, 1.3),
+		}},
 		{Name: "headline: a lone lock", measure: loneLock, targets: []target{twoRequests, alone(twoPuts, 1.45)}},
 	}
 	for _, waiters := range []int{2, 16, 256} {
