@@ -45,7 +45,7 @@ func (m *Machine) DescribeReboot(slot *slots.Slot) string {
 	}
 
 	name := line.Printable(slot.Record.Name())
-	if m.UsesAgent() {
+	if m.usesAgent() {
 		return "Would take a slot for " + name + ", and have locksmithd drain and reboot it.\n"
 	}
 	return "Would take a slot for " + name + " and reboot it, without locksmithd.\n"
@@ -58,7 +58,7 @@ func (m *Machine) ExplainLock(err error) error { return m.explainRefusal(rules.L
 func (m *Machine) ExplainReboot(err error) error {
 	stayedUp, hadSlot := errors.AsType[*RebootError](err)
 	_, isRefused := errors.AsType[*pipeline.RefusedError](err)
-	givenUp, isGivenUp := errors.AsType[*GivenUpError](err)
+	givenUp, isGivenUp := errors.AsType[*givenUpError](err)
 	id, _ := m.Agent.Machine.ReadID() // the errors that need it follow a successful read
 	unlock := shell.Unlock(m.Group.Name(), id)
 

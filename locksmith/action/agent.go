@@ -23,15 +23,15 @@ import (
 // ErrAgentLost says that the agent has stopped answering before it asked for the reboot. It does not continue that reboot.
 var ErrAgentLost = errors.New("locksmithd has stopped answering")
 
-// GivenUpError says why the agent has ended its attempt to reboot.
-type GivenUpError struct{ Why reason.List }
+// givenUpError says why the agent has ended its attempt to reboot.
+type givenUpError struct{ Why reason.List }
 
-func (e *GivenUpError) Error() string {
+func (e *givenUpError) Error() string {
 	return line.Printable("locksmithd has given up: " + e.Why.String())
 }
 
-// UsesAgent reports whether [Machine.Reboot] leaves the drain and the reboot to the agent.
-func (m *Machine) UsesAgent() bool { return m.whyNotAgent() == "" }
+// usesAgent reports whether [Machine.Reboot] leaves the drain and the reboot to the agent.
+func (m *Machine) usesAgent() bool { return m.whyNotAgent() == "" }
 
 func (m *Machine) whyNotAgent() string {
 	switch {
@@ -96,7 +96,7 @@ func (m *Machine) rebootThroughAgent(ctx context.Context, p *pipeline.Pipeline, 
 	case manual.Busy:
 		failure = &pipeline.RefusedError{Why: result.Why}
 	case manual.GivenUp:
-		failure = &GivenUpError{Why: result.Why}
+		failure = &givenUpError{Why: result.Why}
 	default:
 		failure = fmt.Errorf("%w: %w", ErrAgentLost, lost)
 		if ctx.Err() != nil && result.Stage == manual.Pending && errors.Is(lost, control.ErrNoAgent) { // it has not been asked

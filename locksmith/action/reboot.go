@@ -97,7 +97,7 @@ func (m *Machine) Reboot(ctx context.Context, by, note string) (*slots.Slot, err
 	}
 
 	slot := p.Slot()
-	if m.UsesAgent() {
+	if m.usesAgent() {
 		err = m.rebootThroughAgent(ctx, p, hadSlot)
 	} else {
 		err = m.rebootAlone(ctx, p, hadSlot)
@@ -148,7 +148,7 @@ func (m *Machine) prepareReboot(ctx context.Context, want *slots.Record) (hadSlo
 		failed := reason.New(reason.Busy, "the update of this machine has failed, so it keeps its slot until a retry or an unlock: "+
 			"see locksmithctl rollout status")
 		return true, &pipeline.RefusedError{Why: reason.List{failed}}
-	case has.StayedUp && !has.Updated && m.UsesAgent(): // the agent can drain it again with this slot
+	case has.StayedUp && !has.Updated && m.usesAgent(): // the agent can drain it again with this slot
 	case has.StayedUp:
 		return true, fmt.Errorf("this machine has undone its drain and %w", ErrNotVerified)
 	case has.Updated && has.Phase == slots.Verifying:
