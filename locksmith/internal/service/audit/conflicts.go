@@ -21,7 +21,7 @@ func (a Auditor) recordsResult(command systemd.Command) bool {
 	return slices.Contains(command.Argv, a.Path(unit.SucceededFile))
 }
 
-// Conflicts says where a set behaves otherwise than without its gate. Each entry names the setting and a remedy.
+// Conflicts lists the settings of a set that behave differently because of its gate. Each entry names the setting and a remedy.
 func (a Auditor) Conflicts(ctx context.Context, s *unit.Set) (conflicts []string) {
 	main := s.Main
 	setting, remedy := conflictingSetting(&main.ExecContext)

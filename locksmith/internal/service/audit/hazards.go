@@ -13,7 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
-// Hazards says what of a set could run on two machines, each with its remedy.
+// Hazards lists the parts of a set that could run on two machines. Each entry has a remedy.
 func (a Auditor) Hazards(ctx context.Context, s *unit.Set) (hazards []string) {
 	for _, part := range s.Shared {
 		hazards = append(hazards, fmt.Sprintf("%s can start on a standby, because another service uses it too. "+

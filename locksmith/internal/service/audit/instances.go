@@ -28,7 +28,7 @@ func (a Auditor) StandsForInstances(ctx context.Context, s *unit.Set) bool {
 	return hasTemplate
 }
 
-// LacksInstance reports whether the service stands for instances, of which a new leader would start none.
+// LacksInstance reports whether the service consists of template instances, but a new leader would start none of them.
 func (a Auditor) LacksInstance(ctx context.Context, s *unit.Set) bool {
 	return !slices.ContainsFunc(a.Instances(s), s.Starts) && a.StandsForInstances(ctx, s)
 }
