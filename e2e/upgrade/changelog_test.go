@@ -62,7 +62,8 @@ var changes = map[string]change{
 	"A caller of a semaphore keeps to its own lower limit":               {test: "TestCallersKeepToTheirLowerLimit"},
 	"`coordctl run` refuses to mix a lock and a semaphore with one slot": {test: "TestScripts"},
 
-	"`NewMutex` and all elections exclude etcd's tools": {test: "TestLibraries"},
+	"`NewMutex` and all elections exclude etcd's tools":    {test: "TestLibraries"},
+	"Python and Node reuse the session of a released lock": {test: "TestLibraries"},
 
 	"`--join` starts no open cluster":       {test: "TestOnlyFoundingAnOpenClusterNeedsTheFlag"},
 	"Other web pages may not call a member": {test: "TestOnlyOwnPagesMayCallByDefault"},
