@@ -11,8 +11,8 @@ import (
 // callQueue is where the calls of a callGroup queue for one target. One of them at a time waits in the store, so other
 // processes get their turn between ours, and one at a time tries. The others learn from their answers, and send nothing.
 type callQueue struct {
-	waitTurn chan struct{} // has a value while a caller waits in the store
-	tryTurn  chan struct{} // has a value while a caller tries
+	waitTurn localTurn // is taken while a caller waits in the store
+	tryTurn  localTurn // is taken while a caller tries
 
 	tries       atomic.Int64 // that have begun
 	lastRefused int64        // number of the last try that got ErrLocked; owned by the caller that has tryTurn
@@ -23,13 +23,13 @@ type callQueue struct {
 }
 
 func newCallQueue(target) *callQueue {
-	return &callQueue{waitTurn: make(chan struct{}, 1), tryTurn: make(chan struct{}, 1)}
+	return &callQueue{waitTurn: newLocalTurn(), tryTurn: newLocalTurn()}
 }
 
 // wait calls acquire in the caller's turn, unless ctx or limit ends before. It calls onWait if another caller has the turn.
 func (q *callQueue) wait(ctx, limit context.Context, onWait func(), acquire func() (*Hold, error)) (*Hold, error) {
-	if q.awaitTurn(ctx, limit, onWait) {
-		defer func() { <-q.waitTurn }()
+	if q.waitTurn.take(ctx, limit, onWait) {
+		defer q.waitTurn.release()
 	}
 
 	if ctx.Err() != nil {
@@ -46,7 +46,7 @@ func (q *callQueue) try(ctx context.Context, acquire func() (*Hold, error)) (*Ho
 	earlier := q.tries.Load()
 	select {
 	case q.tryTurn <- struct{}{}:
-		defer func() { <-q.tryTurn }()
+		defer q.tryTurn.release()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -61,24 +61,6 @@ func (q *callQueue) try(ctx context.Context, acquire func() (*Hold, error)) (*Ho
 		q.lastRefused = number
 	}
 	return hold, err
-}
-
-// awaitTurn takes the turn to wait in the store. It reports false if ctx or limit ends first.
-func (q *callQueue) awaitTurn(ctx, limit context.Context, onWait func()) bool {
-	select {
-	case q.waitTurn <- struct{}{}:
-		return true
-	default:
-		onWait()
-	}
-
-	select {
-	case q.waitTurn <- struct{}{}:
-		return true
-	case <-limit.Done():
-	case <-ctx.Done():
-	}
-	return false
 }
 
 // noteAnswer records that the store has just answered a caller.
@@ -111,3 +93,29 @@ func (q *callQueue) lastContact() time.Time {
 	}
 	return q.answered
 }
+
+// localTurn lets the goroutines of a process do something one at a time, in the order of their arrival. It has a value while
+// one of them has the turn.
+type localTurn chan struct{}
+
+func newLocalTurn() localTurn { return make(localTurn, 1) }
+
+// take waits for the turn, and reports false if ctx or limit ends first. It calls onWait if another caller has the turn.
+func (t localTurn) take(ctx, limit context.Context, onWait func()) bool {
+	select {
+	case t <- struct{}{}:
+		return true
+	default:
+		onWait()
+	}
+
+	select {
+	case t <- struct{}{}:
+		return true
+	case <-limit.Done():
+	case <-ctx.Done():
+	}
+	return false
+}
+
+func (t localTurn) release() { <-t }

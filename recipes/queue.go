@@ -98,6 +98,8 @@ func (q *Queue) Len(ctx context.Context) (items int64, err error) {
 // other consumer waits, and two otherwise. Errors and interruptions are as for Mutex.Lock. Unlock gives the item back:
 // it is delivered again after all items that are in the queue, and not before QueueOptions.RetryDelay has passed.
 //
+// Calls with the same session queue inside the process, so the store lists only the first of them as a waiter.
+//
 // If ctx is cancelled while the consumer has the item, as by signal.NotifyContext when the program is told to stop, the
 // claim counts as interrupted. Then Unlock and Session.Close give the item back without delay, and the claim does not
 // count for QueueOptions.MaxClaims. A context with a deadline only limits the wait, so its own cancellation does not
@@ -152,7 +154,10 @@ func (q *Queue) acquireItem(ctx context.Context, how waitMode) (*grantRequest, *
 		who := q.holder()
 		claims := &itemGranter{Queue: q, who: who, claim: keys.NewAttempt(), limit: firstItems, uncounted: uncounted}
 		p := &grantRequest{acquirable: &q.acquirable, granter: claims, value: who.String()}
-		return p, claims, p.acquire(ctx, how)
+		if how == tryOnly {
+			return p, claims, p.acquire(ctx, how)
+		}
+		return p, claims, p.acquireBy(ctx, func(ctx context.Context) error { return obtainInTurn(ctx, p) })
 	}
 	if q.maxClaims > 0 {
 		return acquire(coordv1.WithConsumerReserve(ctx), false)
@@ -162,6 +167,24 @@ func (q *Queue) acquireItem(ctx context.Context, how waitMode) (*grantRequest, *
 		return acquire(coordv1.WithConsumerReserve(ctx), true)
 	}
 	return p, claims, err
+}
+
+// consumerTurns has a turn for each queue in which calls of Claim with one session are waiting.
+type consumerTurns struct{ refCounted[string, localTurn] }
+
+// obtainInTurn lets one consumer of a session at a time ask the store. All of them want the oldest item, so together they would
+// only lose races against each other, and then make the queue of waiters long.
+func obtainInTurn(ctx context.Context, p *grantRequest) error {
+	turns := stateOf[consumerTurns](p.session)
+	turn := turns.join(p.path, func(string) localTurn { return newLocalTurn() })
+	defer turns.leave(p.path)
+
+	if !turn.take(ctx, context.Background(), p.waiting.notifyWaiting) {
+		return context.Cause(ctx)
+	}
+	defer turn.release()
+
+	return p.obtain(ctx, mayWait)
 }
 
 // firstItems is how many items a consumer reads at first to find an unclaimed one.

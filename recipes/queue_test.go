@@ -95,8 +95,9 @@ func TestConsumersWaitInTurn(t *testing.T) {
 	}
 	done := make(chan claimed, 2)
 	for who := range 2 {
+		consumer := f.workQueue(openSession(t, f.client, 60))
 		go func() {
-			d, err := q.Claim(t.Context())
+			d, err := consumer.Claim(t.Context())
 			done <- claimed{who, d, err}
 		}()
 		f.awaitKeys(q.path+keys.QueueDir, who+1)
