@@ -82,7 +82,7 @@ func run(t *experiment.T) {
 		}
 		setups = nil
 	case *pgo != "":
-		b.profile(t, []setup{headlineSetup(), production(b.shrink), plainSetups(b.shrink)[0]}, *pgo)
+		b.profile(t, []setup{headlineSetup(), production(b.shrink), languageSetups()[0], plainSetups(b.shrink)[0]}, *pgo)
 		return
 	case *locks:
 		setups = lockSetups()

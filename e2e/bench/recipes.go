@@ -27,6 +27,8 @@ type goRecipe struct {
 	group int
 	// requests is the target for one use by a lone caller; 0 means none.
 	requests float64
+	// maxEtcdCallers leaves out etcd in the rows with more callers; 0 means no limit.
+	maxEtcdCallers int
 }
 
 // use prepares some callers of one name, and returns how they use it once. Unless the recipe has a group, there is one caller.
@@ -52,7 +54,7 @@ func goRecipeSetup() setup {
 		{name: "election", ours: leading, etcd: leadingOnEtcd, requests: 2},
 		{name: "semaphore of 8", ours: takingASlot, requests: 2},
 		{name: "job", ours: runningOnce},
-		{name: "queue", ours: queueing, etcd: queueingOnEtcd, requests: 4},
+		{name: "queue", ours: queueing, etcd: queueingOnEtcd, requests: 4, maxEtcdCallers: 64}, // 1,000 take minutes
 		{name: "barrier", ours: passingABarrier, etcd: passingABarrierOnEtcd, group: 1000},
 		{name: "double barrier", ours: meeting, etcd: meetingOnEtcd, group: recipes.MaxParties},
 		{name: "latch", ours: countingDown, group: 1000},
@@ -72,7 +74,11 @@ func (r goRecipe) workload(callers int) *workload {
 	if callers == 1 && r.requests > 0 {
 		w.targets = []target{alone(requests, r.requests)}
 	}
+
 	if r.etcd == nil {
+		w.etcd = never
+	}
+	if r.maxEtcdCallers > 0 && callers > r.maxEtcdCallers {
 		w.etcd = never
 	}
 	return w
@@ -200,7 +206,7 @@ func passingABarrier(t *experiment.T, name string, c []recipeCaller) func() {
 	barrier := recipes.NewBarrier(c[0].session, name, nil)
 	return func() {
 		t.Check(barrier.Hold(t))
-		t.Each(len(c), func(i int) {
+		t.Together(len(c), func(i int) {
 			if i == len(c)-1 {
 				t.Check(barrier.Release(t))
 			}
@@ -213,7 +219,7 @@ func passingABarrierOnEtcd(t *experiment.T, name string, c []recipeCaller) func(
 	barrier := etcdrecipes.NewBarrier(c[0].client, name)
 	return func() {
 		t.Check(barrier.Hold())
-		t.Each(len(c), func(i int) {
+		t.Together(len(c), func(i int) {
 			if i == len(c)-1 {
 				t.Check(barrier.Release())
 			}
@@ -225,7 +231,7 @@ func passingABarrierOnEtcd(t *experiment.T, name string, c []recipeCaller) func(
 // meeting is one round of a double barrier.
 func meeting(t *experiment.T, name string, c []recipeCaller) func() {
 	return func() {
-		t.Each(len(c), func(i int) {
+		t.Together(len(c), func(i int) {
 			round := must.Get(recipes.NewDoubleBarrier(c[i].session, name, len(c), nil).Enter(t))
 			t.Check(round.Leave(t))
 		})
@@ -240,11 +246,11 @@ func meetingOnEtcd(t *experiment.T, name string, c []recipeCaller) func() {
 	return func() {
 		rounds++ // etcd's double barrier can be used only once
 		barriers := make([]*etcdrecipes.DoubleBarrier, len(c))
-		t.Each(len(c), func(i int) {
+		t.Together(len(c), func(i int) {
 			barriers[i] = etcdrecipes.NewDoubleBarrier(sessions[i], fmt.Sprintf("%s-%06d", name, rounds), len(c))
 			t.Check(barriers[i].Enter())
 		})
-		t.Each(len(c), func(i int) { t.Check(barriers[i].Leave()) })
+		t.Together(len(c), func(i int) { t.Check(barriers[i].Leave()) })
 	}
 }
 
@@ -253,7 +259,7 @@ func countingDown(t *experiment.T, name string, c []recipeCaller) func() {
 	latch := recipes.NewLatch(c[0].session, name, nil)
 	return func() {
 		t.Check(latch.Set(t, len(c)))
-		t.Each(len(c), func(i int) { t.Check(recipes.NewLatch(c[i].session, name, nil).CountDown(t, fmt.Sprint(i))) })
+		t.Together(len(c), func(i int) { t.Check(recipes.NewLatch(c[i].session, name, nil).CountDown(t, fmt.Sprint(i))) })
 		t.Check(latch.Wait(t))
 		t.Check(latch.Delete(t))
 	}

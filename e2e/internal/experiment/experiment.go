@@ -72,9 +72,14 @@ func (t *T) TempDir() string {
 }
 
 // Each calls do for each number below n, up to 100 at a time. If a call has failed, Each ends the experiment when all have returned.
-func (t *T) Each(n int, do func(i int)) {
+func (t *T) Each(n int, do func(i int)) { t.each(n, 100, do) }
+
+// Together is Each for calls that wait for each other: all of them run at the same time.
+func (t *T) Together(n int, do func(i int)) { t.each(n, n, do) }
+
+func (t *T) each(n, atOnce int, do func(i int)) {
 	var calls errgroup.Group
-	calls.SetLimit(100)
+	calls.SetLimit(atOnce)
 	for i := range n {
 		calls.Go(func() error { return must.Catch(func() { do(i) }) })
 	}
