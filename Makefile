@@ -260,8 +260,8 @@ bench-programs: build peers bin/released/$(RELEASED) recipes/node/node_modules e
 bench: bench-programs ## coordd and etcd side by side, each row against its target, with a page: bin/bench.html; about an hour. ETCD=path for another etcd (needs the git history, npm and Python)
 	$(GO) run ./e2e/bench -json bin/bench.json -html bin/bench.html -markdown bin/bench.md -chart bin/bench.svg
 
-pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/default.pgo; three minutes
-	$(GO) run ./e2e/bench -run '^(headline: (64|handovers, 16 )|production|capacity: (put|get), 300|put, 1,000 clients$$|keys|transaction)' -pgo cmd/coordd/default.pgo
+pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/default.pgo; three minutes (needs Python)
+	$(GO) run ./e2e/bench -run '^(headline: (64|handovers, 16 )|production|recipes: Python, a lone lock$$|capacity: (put|get), 300|put, 1,000 clients$$|keys|transaction)' -pgo cmd/coordd/default.pgo
 
 bench-growth: build peers ## what operations cost as keys, waiters, history and users become more: bin/growth.html
 	$(GO) run ./e2e/bench -growth -json bin/growth.json -html bin/growth.html
