@@ -59,6 +59,9 @@ type grantRequest struct {
 	skipsLockDelay bool
 	// besideWaiters says that the granter leaves enough for all waiters, so a grant at once needs no empty queue.
 	besideWaiters bool
+	// keepsLateGrant says that a grant has an effect that abandoning it would not undo. So the caller gets a grant that was
+	// under way when its context ended.
+	keepsLateGrant bool
 	// limited replaces value in the queue of a semaphore; nil unless the caller has a limit of its own.
 	limited *limitedRequest
 	// acceptOffer, unless it is nil, takes a grant that another client has offered instead of writing it.
@@ -107,7 +110,10 @@ func (p *grantRequest) acquireBy(callCtx context.Context, obtain func(context.Co
 		p.waiting.cancel(ErrUnlocked)
 		p.holding.unanswered += p.waiting.unanswered // a late request must not restore the position in the queue
 		p.holding.watchOwn(p.holding.revision, ownWatchDelay)
-		err = errors.Join(p.session.Valid(), ctx.Err())
+		err = p.session.Valid()
+		if !p.keepsLateGrant {
+			err = errors.Join(err, ctx.Err())
+		}
 	}
 	if err != nil {
 		err = p.waiting.giveUp(callCtx, err) // first: after this, no other client can grant the request
@@ -216,6 +222,12 @@ func (p *grantRequest) granted() bool { return p.holding.revision != 0 }
 // write writes a grant. If something has changed since the decision, p is not granted, and read has new answers to the
 // granter's reads.
 func (p *grantRequest) write(ctx context.Context, g *grant, when clientv3.Cmp, ops ...clientv3.Op) (read []*pb.ResponseOp, err error) {
+	if p.keepsLateGrant && ctx.Err() == nil {
+		var stop context.CancelFunc
+		ctx, stop = contexts.WithGrace(ctx)
+		defer stop()
+	}
+
 	t := p.transactionOf(g, ops...)
 	t.If = append(t.If, when)
 	t.Else = p.granter.reads()

@@ -11,8 +11,8 @@ import (
 // callQueue is where the calls of a callGroup queue for one target. One of them at a time waits in the store, so other
 // processes get their turn between ours, and one at a time tries. The others learn from their answers, and send nothing.
 type callQueue struct {
-	waitTurn localTurn // is taken while a caller waits in the store
-	tryTurn  localTurn // is taken while a caller tries
+	waitTurn localTurns // is taken while a caller waits in the store
+	tryTurn  localTurns // is taken while a caller tries
 
 	tries       atomic.Int64 // that have begun
 	lastRefused int64        // number of the last try that got ErrLocked; owned by the caller that has tryTurn
@@ -23,7 +23,7 @@ type callQueue struct {
 }
 
 func newCallQueue(target) *callQueue {
-	return &callQueue{waitTurn: newLocalTurn(), tryTurn: newLocalTurn()}
+	return &callQueue{waitTurn: make(localTurns, 1), tryTurn: make(localTurns, 1)}
 }
 
 // wait calls acquire in the caller's turn, unless ctx or limit ends before. It calls onWait if another caller has the turn.
@@ -94,14 +94,11 @@ func (q *callQueue) lastContact() time.Time {
 	return q.answered
 }
 
-// localTurn lets the goroutines of a process do something one at a time, in the order of their arrival. It has a value while
-// one of them has the turn.
-type localTurn chan struct{}
+// localTurns lets a limited number of goroutines do something at a time, in the order of their arrival. That number is its capacity.
+type localTurns chan struct{}
 
-func newLocalTurn() localTurn { return make(localTurn, 1) }
-
-// take waits for the turn, and reports false if ctx or limit ends first. It calls onWait if another caller has the turn.
-func (t localTurn) take(ctx, limit context.Context, onWait func()) bool {
+// take waits for a turn, and reports false if ctx or limit ends first. It calls onWait if none is free.
+func (t localTurns) take(ctx, limit context.Context, onWait func()) bool {
 	select {
 	case t <- struct{}{}:
 		return true
@@ -118,4 +115,4 @@ func (t localTurn) take(ctx, limit context.Context, onWait func()) bool {
 	return false
 }
 
-func (t localTurn) release() { <-t }
+func (t localTurns) release() { <-t }

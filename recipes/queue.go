@@ -98,7 +98,8 @@ func (q *Queue) Len(ctx context.Context) (items int64, err error) {
 // other consumer waits, and two otherwise. Errors and interruptions are as for Mutex.Lock. Unlock gives the item back:
 // it is delivered again after all items that are in the queue, and not before QueueOptions.RetryDelay has passed.
 //
-// Calls with the same session queue inside the process, so the store lists only the first of them as a waiter.
+// Of the calls with one session, the store lists at most eight as waiters, and the others queue inside the process. If the claim
+// of an item is under way when ctx ends, Claim waits up to a second longer, and returns that item.
 //
 // If ctx is cancelled while the consumer has the item, as by signal.NotifyContext when the program is told to stop, the
 // claim counts as interrupted. Then Unlock and Session.Close give the item back without delay, and the claim does not
@@ -153,7 +154,7 @@ func (q *Queue) acquireItem(ctx context.Context, how waitMode) (*grantRequest, *
 	acquire := func(ctx context.Context, uncounted bool) (*grantRequest, *itemGranter, error) {
 		who := q.holder()
 		claims := &itemGranter{Queue: q, who: who, claim: keys.NewAttempt(), limit: firstItems, uncounted: uncounted}
-		p := &grantRequest{acquirable: &q.acquirable, granter: claims, value: who.String()}
+		p := &grantRequest{acquirable: &q.acquirable, granter: claims, value: who.String(), keepsLateGrant: true}
 		if how == tryOnly {
 			return p, claims, p.acquire(ctx, how)
 		}
@@ -169,20 +170,24 @@ func (q *Queue) acquireItem(ctx context.Context, how waitMode) (*grantRequest, *
 	return p, claims, err
 }
 
-// consumerTurns has a turn for each queue in which calls of Claim with one session are waiting.
-type consumerTurns struct{ refCounted[string, localTurn] }
+// maxAskingConsumers is how many calls of Claim with one session ask the store for the same queue at a time. All consumers want
+// the oldest item, so a crowd would only lose races, and then make the queue of waiters long. One would be too few: behind a dead
+// waiter, each needs bypassDelay for its item.
+const maxAskingConsumers = 8
 
-// obtainInTurn lets one consumer of a session at a time ask the store. All of them want the oldest item, so together they would
-// only lose races against each other, and then make the queue of waiters long.
+// consumerTurns has the turns of each queue for which calls of Claim with one session are waiting.
+type consumerTurns struct{ refCounted[string, localTurns] }
+
+// obtainInTurn waits in the process, and then in the store.
 func obtainInTurn(ctx context.Context, p *grantRequest) error {
-	turns := stateOf[consumerTurns](p.session)
-	turn := turns.join(p.path, func(string) localTurn { return newLocalTurn() })
-	defer turns.leave(p.path)
+	byPath := stateOf[consumerTurns](p.session)
+	turns := byPath.join(p.path, func(string) localTurns { return make(localTurns, maxAskingConsumers) })
+	defer byPath.leave(p.path)
 
-	if !turn.take(ctx, context.Background(), p.waiting.notifyWaiting) {
+	if !turns.take(ctx, context.Background(), p.waiting.notifyWaiting) {
 		return context.Cause(ctx)
 	}
-	defer turn.release()
+	defer turns.release()
 
 	return p.obtain(ctx, mayWait)
 }

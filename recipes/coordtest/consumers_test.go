@@ -31,7 +31,7 @@ func TestConsumersOfOneSessionDoNotFight(t *testing.T) {
 			}
 		})
 
-		if n := sent.Load(); n > 3*items { // a read, the claim and the acknowledgement
+		if n := sent.Load(); n > 7*items { // racing against all others takes about ten each
 			t.Errorf("%d items took %d transactions", items, n)
 		}
 		if n, err := queue.Len(t.Context()); n != 0 || err != nil {
@@ -42,7 +42,7 @@ func TestConsumersOfOneSessionDoNotFight(t *testing.T) {
 
 func TestConsumersOfOneSessionWaitInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const consumers = 5
+		const consumers = 20
 		queue, _ := newProducer(t, coordtest.Start(t))
 		served := make(chan int, consumers)
 		for i := range consumers {
@@ -65,30 +65,58 @@ func TestConsumersOfOneSessionWaitInTurn(t *testing.T) {
 	})
 }
 
-// Of three consumers with one session, the first waits in the store and the others in the process.
+// The first consumers wait in the store, and the last two in the process.
 func TestConsumerOutlastsThoseThatGiveUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue, _ := newProducer(t, coordtest.Start(t))
-		claim := func(limit time.Duration) <-chan error {
-			result := make(chan error, 1)
+		claim := func(limit time.Duration, result chan<- error) {
 			go func() {
 				_, err := queue.Claim(within(t, limit))
 				result <- err
 			}()
-			time.Sleep(100 * time.Millisecond)
-			return result
+			time.Sleep(50 * time.Millisecond)
 		}
-		inStore, inProcess, patient := claim(3*time.Second), claim(time.Second), claim(time.Minute)
 
-		if err := <-inProcess; !errors.Is(err, context.DeadlineExceeded) || len(inStore) > 0 {
-			t.Errorf("the second consumer has not ended at its own deadline: %v", err)
+		const first = 20
+		early, hasty, patient := make(chan error, first), make(chan error), make(chan error)
+		for range first {
+			claim(5*time.Second, early)
 		}
-		if err := <-inStore; !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("the first consumer: %v", err)
+		claim(time.Second, hasty)
+		claim(time.Minute, patient)
+
+		if err := <-hasty; !errors.Is(err, context.DeadlineExceeded) || len(early) > 0 {
+			t.Errorf("a consumer has not ended at its own deadline: %v", err)
+		}
+		for range first {
+			if err := <-early; !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("one of the first consumers: %v", err)
+			}
 		}
 
 		_, err := queue.Put(t.Context(), []byte("mail"))
 		testenv.Must(t, err)
 		testenv.Must(t, <-patient)
+	})
+}
+
+// Otherwise an item could reach MaxClaims without ever being delivered.
+func TestClaimThatTimesOutDoesNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		queue, _ := newProducer(t, coordtest.Start(t))
+		for limit := time.Millisecond; limit < 30*time.Millisecond; limit += time.Millisecond {
+			_, err := queue.Put(t.Context(), []byte("mail"))
+			testenv.Must(t, err)
+
+			delivery, err := queue.Claim(within(t, limit))
+			if err != nil {
+				delivery, err = queue.Claim(within(t, time.Minute))
+			}
+			testenv.Must(t, err)
+			if delivery.Claims != 1 {
+				t.Errorf("after a limit of %v, the first delivery has %d claims", limit, delivery.Claims)
+			}
+			testenv.Must(t, delivery.Ack(t.Context()))
+		}
 	})
 }

@@ -30,10 +30,15 @@ func ForRelease(ctx context.Context) (context.Context, context.CancelFunc) {
 // CleanupGrace is how long a cleanup delays a caller whose context has ended. A store that answers needs less.
 const CleanupGrace = time.Second
 
+// WithGrace returns a context that ends CleanupGrace after ctx.
+func WithGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	return outlast(ctx, CleanupGrace)
+}
+
 // ForCleanup returns the context for a cleanup that the end of the lease would do as well. It lasts ReleaseTimeout,
 // but ends CleanupGrace after ctx.
 func ForCleanup(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, stop := outlast(ctx, CleanupGrace)
+	ctx, stop := WithGrace(ctx)
 	ctx, cancel := context.WithTimeout(ctx, ReleaseTimeout)
 	return ctx, func() {
 		cancel()
