@@ -91,13 +91,13 @@ const (
 
 var errNotFound = errors.New("status 404: this URL is not that of an Alertmanager")
 
-// call sends one request. Every status but 200 is an error.
+// call sends one request. Every status but 200 and 202 is an error: Grafana answers 202 when it has stored a silence.
 func (a alertmanager) call(ctx context.Context, method, path string, parameters url.Values, body []byte, maxBody int64) (fetch.Response, error) {
 	request := fetch.Request{URL: below(a.url, "api/v2/"+path, parameters), CAFile: a.caFile, TokenFile: a.tokenFile, MaxBody: maxBody}
 	r, err := fetch.Do(ctx, method, request, body)
 	var message string
 	switch {
-	case err != nil, r.Status == http.StatusOK:
+	case err != nil, r.Status == http.StatusOK, r.Status == http.StatusAccepted:
 		return r, err
 	case r.Status == http.StatusNotFound:
 		return r, errNotFound

@@ -181,6 +181,21 @@ func TestSilenceUsesTheServersClock(t *testing.T) {
 	lasts(alertLag)
 }
 
+// The Alertmanager that is built into Grafana confirms a silence with status 202.
+func TestSilenceInGrafana(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			fmt.Fprint(w, "[]")
+			return
+		}
+		w.WriteHeader(http.StatusAccepted)
+		fmt.Fprint(w, `{"silenceID":"1"}`)
+	}))
+	t.Cleanup(server.Close)
+
+	testenv.Must(t, Silencing(server.URL).Silence(t.Context(), Web1, ""))
+}
+
 func TestSilenceFails(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch prefix, _, _ := strings.Cut(r.URL.Path[1:], "/"); {
