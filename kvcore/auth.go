@@ -78,15 +78,24 @@ func (s *Store) applyAuth(req proto.Message) (proto.Message, error) {
 
 // assignToken stores a token. It fails if users or roles have changed since the password
 // check, because the password may have changed.
+//
+// A token that is assigned to no user ends. Earlier releases refuse that command, and keep the token until it expires. Tokens are
+// not stored, so the members' data stay equal, and the command needs no new format.
 func (s *Store) assignToken(r *coordpb.TokenAssignRequest) (*coordpb.TokenAssignResponse, error) {
+	if len(r.TokenSha256) != len(auth.TokenHash{}) {
+		return nil, fmt.Errorf("%w: hash of %d bytes", ErrMalformed, len(r.TokenSha256))
+	}
+	if r.User == "" {
+		s.tokens.End(auth.TokenHash(r.TokenSha256))
+		return &coordpb.TokenAssignResponse{}, nil
+	}
+
 	table := s.current.auth
 	switch _, err := table.PasswordHash(r.User); {
 	case err != nil:
 		return nil, err
 	case r.AuthRevision != table.Revision():
 		return nil, auth.ErrOldRevision
-	case len(r.TokenSha256) != len(auth.TokenHash{}):
-		return nil, fmt.Errorf("%w: hash of %d bytes", ErrMalformed, len(r.TokenSha256))
 	}
 	s.tokens.Assign(auth.TokenHash(r.TokenSha256), r.User)
 	return &coordpb.TokenAssignResponse{}, nil

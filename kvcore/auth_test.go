@@ -196,6 +196,18 @@ func (s *authStore) knows(hash auth.TokenHash) bool {
 	return ok
 }
 
+func TestTokenWithoutAUserEnds(t *testing.T) {
+	s := newAuthStore(t)
+	ended, other := s.assign("alice", nil), s.assign("alice", nil)
+
+	for range 2 { // the command can be repeated
+		s.want(nil, &coordpb.TokenAssignRequest{TokenSha256: ended[:]})
+	}
+	if s.knows(ended) || !s.knows(other) {
+		t.Errorf("the ended token is valid: %t, want false; the user's other one: %t, want true", s.knows(ended), s.knows(other))
+	}
+}
+
 func TestTokensAreAssignedAndEnd(t *testing.T) {
 	s := newAuthStore(t)
 	s.assign("nobody", auth.ErrWrongPassword)

@@ -170,6 +170,9 @@ func (r *fixture) askHTTP(ctx context.Context, at *member, way, request string, 
 
 // isGateway reports whether a path uses the tokens and errors of the JSON gateway.
 func isGateway(path string) bool {
+	if path == "/console/sign-out" {
+		return true
+	}
 	return strings.HasPrefix(path, "/v3") || strings.HasPrefix(path, "/coord.v1/") || strings.HasPrefix(path, "/locksmith/")
 }
 

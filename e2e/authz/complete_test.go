@@ -19,10 +19,11 @@ import (
 
 // notAsked maps the services and routes without a row to the reason.
 var notAsked = map[string]string{
-	"coordpb.Peer":         "it is for members, on the peer port",
-	"/debug/pprof/profile": "it takes a second, for one caller at a time; it is served as /debug/pprof/ is",
-	"/{$}":                 "it has no content, and shows browsers the way to /console/",
-	"/debug/pprof/trace":   "as /debug/pprof/profile",
+	"coordpb.Peer":           "it is for members, on the peer port",
+	"/debug/pprof/profile":   "it takes a second, for one caller at a time; it is served as /debug/pprof/ is",
+	"/{$}":                   "it has no content, and shows browsers the way to /console/",
+	"POST /console/sign-out": "it ends the tokens that the other rows need; see TestSignOut",
+	"/debug/pprof/trace":     "as /debug/pprof/profile",
 }
 
 // routeFiles list the patterns of the HTTP handlers of a member. TestRoutesAreListed of each package keeps its file true.

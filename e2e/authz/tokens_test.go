@@ -76,3 +76,45 @@ func (r *fixture) testFormerToken(t *testing.T, name string, end func() error) {
 	})
 	r.wantUnchanged(t, "a request with the user's earlier token")
 }
+
+const signOut, readKey = "POST /console/sign-out", "etcdserverpb.KV/Range"
+
+// TestSignOut checks that the console's sign-out ends one token, on every member.
+func TestSignOut(t *testing.T) {
+	t.Parallel()
+	r := start(t, 3)
+	r.prepare(t)
+	r.switchUsersOn(t)
+	r.logIn(t)
+	other := r.leader.logIn(t, users[reader], passwords[reader])
+
+	for as, want := range map[caller]answer{stranger: noUser, impostor: badToken, reader: served} {
+		if got := r.ask(t.Context(), r.follower, signOut, `{}`, as); !got.is(want) {
+			t.Errorf("the sign-out of %s gets %s, want %s", as, got, want)
+		}
+	}
+
+	for _, at := range []*member{r.follower, r.leader, r.returned} {
+		r.ask(t.Context(), at, readKey, `{"key": </a/x>}`, root) // after a linearizable read, the member has applied the sign-out
+		if got := r.ask(t.Context(), at, readKey, `{"key": </a/x>}`, reader); !got.is(badToken) {
+			t.Errorf("at %s, the ended token gets %s, want %s", at.role, got, badToken)
+		}
+	}
+
+	r.tokens[reader] = other
+	if got := r.ask(t.Context(), r.follower, readKey, `{"key": </a/x>}`, reader); !got.is(served) {
+		t.Errorf("the user's other token gets %s, want served", got)
+	}
+}
+
+func TestSignOutSaysThatAWebTokenStaysValid(t *testing.T) {
+	t.Parallel()
+	r := start(t, 1, "--auth-token", webTokens(t, time.Hour))
+	r.prepare(t)
+	r.switchUsersOn(t)
+	r.logIn(t)
+
+	if got := r.ask(t.Context(), r.leader, signOut, `{}`, reader); !strings.Contains(got.text, "valid until it expires") {
+		t.Errorf("the sign-out gets %s", got)
+	}
+}

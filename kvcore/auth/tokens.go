@@ -120,6 +120,15 @@ func (t *Tokens) Use(hash TokenHash, now time.Time, ttl time.Duration) (user str
 	return used.owner.name, true
 }
 
+// End removes a token, if it exists.
+func (t *Tokens) End(hash TokenHash) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.byHash[hash]; e != nil {
+		t.remove(e)
+	}
+}
+
 // Drop removes all tokens of a user.
 func (t *Tokens) Drop(user string) {
 	t.mu.Lock()

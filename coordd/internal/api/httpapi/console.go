@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -18,12 +19,23 @@ import (
 // fieldBytes bounds the body of a request to read a field of the console.
 const fieldBytes = 16 << 10
 
-// serveConsole serves the console's page, and the two routes that only the page uses. They need no user.
+// serveConsole serves the console's page, and the routes that only the page uses. They need no permission.
 func serveConsole(mux *routes.Mux, cfg Config, limits jsonLimits) {
 	mux.Handle("GET "+console.Path, console.New())
 	mux.Handle("GET "+console.Path+"status", markTLS(http.HandlerFunc((&healthHandler{Config: cfg}).consoleStatus)))
 	mux.Handle("POST "+console.Path+"parse", limits.bound(boundBody(http.HandlerFunc(parseField), fieldBytes, fieldBytes)))
+	mux.Handle("POST "+console.Path+"sign-out", limits.bound(boundBody(withCaller(signOut(cfg), cfg.LongCall), fieldBytes, fieldBytes)))
 	mux.HandleFunc("/{$}", console.RedirectBrowsers)
+}
+
+func signOut(cfg Config) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if err := cfg.LogOut(r.Context()); err != nil {
+			writeStatus(w, runtime.HTTPStatusFromCode(status.Code(err)), err)
+			return
+		}
+		writeJSON(w, http.StatusOK, "application/json", struct{}{})
+	}
 }
 
 type consoleMember struct {

@@ -34,9 +34,20 @@ export async function authenticate(name, password) {
   sessionStorage.setItem(storageKey, JSON.stringify(session));
 }
 
-export function signOut() {
+export function forgetLogin() {
   session = null;
   sessionStorage.removeItem(storageKey);
+}
+
+// signOut makes the tab forget its token at once, and returns when the members have ended it too.
+export async function signOut() {
+  const sent = send("console/sign-out", {}, AbortSignal.timeout(silenceMillis));
+  forgetLogin();
+
+  const response = await sent;
+  if (response.ok) return;
+  const refusal = await refusalOf(response);
+  if (!needsUser(refusal)) throw refusal; // otherwise the token had ended before
 }
 
 // call returns the answer to one request.

@@ -1,6 +1,6 @@
 // The frame around the screens: navigation, shortcuts and login.
 
-import {authenticate, onSignIn, signOut, user} from "./api.js";
+import {authenticate, forgetLogin, onSignIn, signOut, user} from "./api.js";
 import {label, typedLabel} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, el, render} from "./dom.js";
@@ -63,14 +63,19 @@ function showAnew() {
   show();
 }
 
+// signOutProblem is a part of the question for a user, which follows a sign-out and covers all other news.
+const signOutProblem = el("div", {role: "alert"});
+
 function leave() {
-  signOut();
+  signOut().catch(({message}) => render(signOutProblem, el("p", {class: "summary bad"},
+    `This tab has forgotten your login, but members may accept its token until that expires (${message.replace(/\.$/, "")}). `,
+    "If somebody may have copied it, change your password.")));
   showAnew();
 }
 
 onSignIn(async () => {
   const before = user();
-  signOut();
+  forgetLogin();
   frame();
   const run = ({name, password}) => authenticate(typedLabel(name), password).catch((error) => {
     if (/not enabled/.test(error.message)) return; // the cluster needs no users any more
@@ -82,12 +87,13 @@ onSignIn(async () => {
   await ask({
     title: "Sign in", action: "Sign in", open: false, run,
     text: [before ? "Your session has ended. Sign in again to continue where you were." : "This cluster has users. You see and change what your user may.",
-      el("div", {id: "outage", role: "status"})],
+      signOutProblem, el("div", {id: "outage", role: "status"})],
     fields: {
       name: {label: "User", value: before && label(before), required: true, autocomplete: "username"},
       password: {label: "Password", type: "password", autocomplete: "current-password", autofocus: Boolean(before)},
     },
   });
+  render(signOutProblem);
   if (before && before !== user()) return showAnew();
   followHealth();
   frame();
