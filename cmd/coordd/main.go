@@ -110,7 +110,7 @@ Exit codes:
 	})
 	setUsage(cmd, bindFlags(cmd.Flags(), cfg))
 	bindIgnored(cmd.Flags(), ignoredMemberFlags())
-	cmd.AddCommand(newGatewayCommand(stderr), newProxyCommand(stderr))
+	cmd.AddCommand(newGatewayCommand(stderr), newProxyCommand(stderr), newCheckVariablesCommand())
 	environment.AddAliases(cmd)
 	manpages.AddCommand(cmd)
 	help.Install(cmd, firstScreen)

@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/render"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/services"
 )
 
@@ -52,9 +53,17 @@ func (s *session) followServiceFiles(environ []string) error {
 	}
 	unit := flags.Arg(0)
 	s.serviceName = elected.DefaultName(unit)
-	if s.namesAccess() || environment.Folder(environ) != "" {
+
+	hasLogin := s.namesAccess() || environment.Folder(environ) != ""
+	if hasLogin || flags.Changed("endpoint") {
+		if err := s.checkHolderVariables(unit, environ); err != nil {
+			return err
+		}
+	}
+	if hasLogin {
 		return nil
 	}
+
 	if !flags.Changed("endpoint") {
 		variables := elected.Variables(unit)
 		if _, err := environment.Set(flags, variablePrefix, variables); err != nil { // those of lead are unknown to the others
@@ -70,6 +79,15 @@ func (s *session) followServiceFiles(environ []string) error {
 		s.client.Credentials = elected.Credentials(unit)
 	}
 	return nil
+}
+
+// checkHolderVariables is for a command that takes the variables of a unit's file only from systemd. A holder must not miss one:
+// under another name, it would run the service beside the leader.
+func (s *session) checkHolderVariables(unit string, environ []string) error {
+	if name := s.cmd.Name(); name != "lead" && name != "timer" {
+		return nil
+	}
+	return elected.CheckVariables(unit, environ)
 }
 
 var serviceListCommand = command{

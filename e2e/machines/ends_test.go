@@ -53,6 +53,8 @@ func TestEndsOfUnits(t *testing.T) {
 		{name: "stopped-store", of: store, by: []string{"stop"}},
 		{name: "killed-store", of: store, by: []string{"kill", "--signal=KILL"}, again: true},
 		{name: "misconfigured-store", of: store, settings: "COORDD_MAX_TXN_OPS=many\n", isRefused: true, again: true},
+		{name: "exported-setting", of: store, settings: "export COORDD_JOIN=127.0.0.1\n", isRefused: true, again: true},
+		{name: "byte-order-mark", of: store, settings: "\ufeffCOORDD_JOIN=127.0.0.1\n", isRefused: true, again: true},
 	} {
 		e.check(t, m)
 	}

@@ -65,6 +65,9 @@ var changes = map[string]change{
 	"`NewMutex` and all elections exclude etcd's tools":    {test: "TestLibraries"},
 	"Python and Node reuse the session of a released lock": {test: "TestLibraries"},
 
+	"A unit does not start if systemd drops one of its settings": {test: "TestEndsOfUnits"},
+	"A job that cannot be started has failed":                    {test: "TestScripts"},
+
 	"`--join` starts no open cluster":       {test: "TestOnlyFoundingAnOpenClusterNeedsTheFlag"},
 	"Other web pages may not call a member": {test: "TestOnlyOwnPagesMayCallByDefault"},
 

@@ -17,13 +17,21 @@ const (
 // readEnvFile returns the text of a file of variables. A missing file counts as empty.
 func readEnvFile(path string) (string, error) {
 	data, err := input.ReadRegularFile(path, input.MaxTextBytes)
-	text := strings.TrimPrefix(string(data), "\ufeff")
 	switch {
 	case err != nil && isMissing(path):
 		return "", nil
 	case err != nil:
 		return "", fmt.Errorf("config: %w", err)
-	case strings.Contains(text, "\x00"):
+	}
+	return envText(path, data)
+}
+
+const byteOrderMark = "\ufeff"
+
+// envText returns the content of a file of variables as parseEnvFile needs it.
+func envText(path string, data []byte) (string, error) {
+	text := strings.TrimPrefix(string(data), byteOrderMark)
+	if strings.Contains(text, "\x00") {
 		return "", fmt.Errorf("%s: it contains zero bytes: save it as UTF-8", path)
 	}
 	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), nil

@@ -29,5 +29,15 @@ func Variables(unit string) []string {
 	if !unitname.IsFull(unitname.Full(unit)) {
 		return nil
 	}
-	return config.ControlVariables(settingsDir + DefaultName(unit) + ".env")
+	return config.ControlVariables(variablesFile(unit))
 }
+
+// CheckVariables returns an error if systemd has dropped a setting of that file.
+func CheckVariables(unit string, environ []string) error {
+	if !unitname.IsFull(unitname.Full(unit)) {
+		return nil
+	}
+	return config.CheckUnitVariables(variablesFile(unit), environ)
+}
+
+func variablesFile(unit string) string { return settingsDir + DefaultName(unit) + ".env" }
