@@ -107,8 +107,10 @@ func (j *recordedRun) run(ctx context.Context) error {
 		}
 	})
 	defer stop()
-	j.outcome = j.child.run(j.hold)
-	if !j.child.finished || (j.outcome != nil && isShuttingDown(ctx)) {
+	j.outcome = runExitCode(j.child.run(j.hold))
+
+	wasCutShort := j.child.started && !j.child.finished // a command that cannot be started has failed
+	if wasCutShort || (j.outcome != nil && isShuttingDown(ctx)) {
 		j.interrupt()
 		return nil
 	}
