@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func (c *Config) hasSecret() bool { return c.SecretFile != "" }
@@ -95,14 +96,14 @@ func (c *Config) secretFileError(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: --secret-file: %w; copy it from another machine of the cluster, or for a new cluster run 'coordctl secret new %s' on one",
-			ErrConfig, err, c.SecretFile)
+			ErrConfig, err, input.ShellWord(c.SecretFile))
 	case errors.Is(err, fs.ErrPermission):
 		group := strconv.Itoa(os.Getgid())
 		if g, err := user.LookupGroupId(group); err == nil {
 			group = g.Name
 		}
 		return fmt.Errorf("%w: --secret-file: %w; run 'chgrp %s %s' and 'chmod 640 %[4]s'. If a container mounts it, set fsGroup (Kubernetes) or gid (Docker) to %d, with the mode 0440",
-			ErrConfig, err, group, c.SecretFile, os.Getgid())
+			ErrConfig, err, input.ShellWord(group), input.ShellWord(c.SecretFile), os.Getgid())
 	}
 	return fmt.Errorf("%w: --secret-file: %w", ErrConfig, err)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/credentials"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // adviseOnAccess names the flag or role that a refused command lacks.
@@ -65,7 +66,7 @@ func (s *session) neededRole() string {
 }
 
 func (s *session) grantLine() string {
-	grant := "coordctl credentials grant " + s.userName() + " --role " + s.neededRole()
+	grant := "coordctl credentials grant " + input.ShellWord(s.userName()) + " --role " + s.neededRole()
 	if s.prefix() != slots.DefaultPrefix {
 		grant += " --locksmith-prefix " + s.prefix()
 	}

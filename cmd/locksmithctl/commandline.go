@@ -34,10 +34,7 @@ func (s *session) commandLine(words ...string) string {
 	if i := slices.IndexFunc(words, func(word string) bool { return strings.HasPrefix(word, "-") }); i >= 0 {
 		all = slices.Concat(words[:i], flags, []string{"--"}, words[i:])
 	}
-	for i, word := range all {
-		all[i] = input.ShellWord(word)
-	}
-	return strings.Join(all, " ")
+	return input.ShellWords(all...)
 }
 
 func flagWords(f *pflag.Flag, value string) []string {

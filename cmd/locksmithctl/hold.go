@@ -14,7 +14,6 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/operator/render"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
@@ -93,7 +92,7 @@ var unholdCommand = command{
 	Ask: func(r request) (result, error) {
 		hold, err := r.actions().Unhold(r.Ctx, r.Args[0])
 		if errors.Is(err, slots.ErrNotOnHold) {
-			return result{}, &advice.Error{Text: err.Error(), Hint: "To list the holds, run: locksmithctl --group " + shell.Word(r.group.Name()) + " hold"}
+			return result{}, &advice.Error{Text: err.Error(), Hint: "To list the holds, run: locksmithctl --group " + input.ShellWord(r.group.Name()) + " hold"}
 		}
 		if err != nil {
 			return result{}, err

@@ -7,7 +7,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/render"
 	"github.com/coordd/coordd/locksmith/rollout"
-	"github.com/coordd/coordd/locksmith/shell"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func rolloutPauseCommand(f *pflag.FlagSet) command {
@@ -52,7 +52,7 @@ var rolloutResumeCommand = command{
 		}
 		if record.Paused == nil {
 			const notPaused = "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group %[2]s\n"
-			return say(record, notPaused, record.ID, shell.Word(record.Group)), nil
+			return say(record, notPaused, record.ID, input.ShellWord(record.Group)), nil
 		}
 
 		resumed, err := r.actions().ResumeRollout(r.Ctx, record.ID)

@@ -70,7 +70,7 @@ func (r request) awaitRollout(record *rollout.Rollout, timeout time.Duration) er
 	}
 
 	last, err := r.followRollout(waiting, record)
-	goesOn := fmt.Sprintf("Rollout %s goes on. To stop it, run: locksmithctl rollout cancel %[1]s", record.ID)
+	goesOn := fmt.Sprintf("Rollout %s goes on. To stop it, run: locksmithctl rollout cancel %s", record.ID, input.ShellWord(record.ID))
 	timedOut := &failure{text: fmt.Sprintf("No outcome within %s.", human.Duration(timeout)), hint: goesOn, code: exitNotAcquired}
 	switch {
 	case err == nil: // it has an outcome

@@ -195,5 +195,5 @@ func (s *session) adviseOnServiceAccess() string {
 		return "Name a service that this machine has credentials for, or give --credentials with the role lock-viewer."
 	}
 	return fmt.Sprintf("On a member, run 'coordctl credentials new USER --lock-prefix %s/', and copy the folder to /etc/locksmith/services/UNIT. "+
-		"Or run there: coordctl credentials grant %s --lock-prefix %[1]s/", name, s.userName())
+		"Or run there: coordctl credentials grant %s --lock-prefix %[1]s/", input.ShellWord(name), input.ShellWord(s.userName()))
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // A start slot is one of a semaphore of package recipes. It has a lease, so that the slot of a crashed start expires.
@@ -104,7 +105,7 @@ func (r request) startSlot(limit time.Duration, do func(context.Context) error) 
 		case errors.Is(err, recipes.ErrNoLimit):
 			return &failure{text: text, hint: "Use --limit, or run: coordctl semaphore limit NAME N"}
 		case storeerr.Is(err, rpctypes.ErrPermissionDenied):
-			return &failure{text: text, hint: "The name " + reserved.StartSlotsName + " needs the role reboots. Another needs: coordctl credentials grant " + r.userName() + " --lock-prefix NAME/"}
+			return &failure{text: text, hint: "The name " + reserved.StartSlotsName + " needs the role reboots. Another needs: coordctl credentials grant " + input.ShellWord(r.userName()) + " --lock-prefix NAME/"}
 		}
 		return err
 	})

@@ -141,7 +141,7 @@ func checkFile(name string, info fs.FileInfo) error {
 	case runtime.GOOS != "windows" && info.Mode().Perm()&0o006 != 0:
 		// A read-only mount does not show that the file is private: systemd's ProtectSystem makes one of /etc.
 		return fmt.Errorf("every account of this machine may use it (mode %04o); run 'chmod o-rw %s'. "+
-			"If a container mounts it read-only, set 'defaultMode: 0440' and fsGroup (Kubernetes), or 'mode: 0440' and gid (Docker)", info.Mode().Perm(), name)
+			"If a container mounts it read-only, set 'defaultMode: 0440' and fsGroup (Kubernetes), or 'mode: 0440' and gid (Docker)", info.Mode().Perm(), input.ShellWord(name))
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // ErrNotRebooted marks those errors of [Machine.ExplainReboot] that are about the reboot, and not about getting a slot.
@@ -32,7 +33,7 @@ func (m *Machine) LockAdvice(slot *slots.Slot) string {
 
 	unlock := "locksmithctl unlock"
 	if m.Group.Name() != slots.DefaultGroup {
-		unlock = "locksmithctl --group " + shell.Word(m.Group.Name()) + " unlock"
+		unlock = "locksmithctl --group " + input.ShellWord(m.Group.Name()) + " unlock"
 	}
 	return "This slot stays taken after a reboot, until you run: " + unlock + "\n" +
 		"To reboot with a slot that locksmithd releases, use 'locksmithctl reboot' instead of lock.\n"

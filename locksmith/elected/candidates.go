@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/service/leader"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/services"
 )
 
@@ -28,7 +29,7 @@ func Find(ctx context.Context, store *clientv3.Client, name string) (services.Se
 }
 
 func listHint(name string) string {
-	return "'locksmithctl service list " + name + "' shows the candidates."
+	return "'locksmithctl service list " + input.ShellWord(name) + "' shows the candidates."
 }
 
 // Move hands a service over to another machine.

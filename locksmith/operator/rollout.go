@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Stopped is a rollout after a pause or a cancel.
@@ -169,7 +170,7 @@ func (a *Actions) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 
 // failedPackages warns that the rest of a rollout may get the packages with which some of its machines have failed.
 func failedPackages(v *rollout.View, machines []rollout.Machine) (warnings []string) {
-	remedy := "To stop them, run: locksmithctl rollout pause " + v.ID
+	remedy := "To stop them, run: locksmithctl rollout pause " + input.ShellWord(v.ID)
 	if v.Ended(time.Now()) != "" {
 		remedy = "To keep the next update from that, see docs/guides/updates.md#go-back-to-the-last-good-version"
 	}
@@ -199,7 +200,7 @@ func retriedWithoutCanary(v *rollout.View, machines []rollout.Machine) []string 
 	}
 	return []string{"no canary tries the versions that the repositories have now for " + line.Few(names, ", ", maxNames) +
 		". Other machines keep what they have recorded. A new rollout gives the current versions first to machines that keep a slot, " +
-		"then to the canaries, and then to the rest. Start it after: locksmithctl rollout cancel " + v.ID}
+		"then to the canaries, and then to the rest. Start it after: locksmithctl rollout cancel " + input.ShellWord(v.ID)}
 }
 
 func changeOf(r *rollout.Rollout, machines []rollout.Machine) *Change {

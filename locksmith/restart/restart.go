@@ -34,6 +34,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // storeTimeout limits how long a restart that is over tries to record its result or to
@@ -215,8 +216,8 @@ func (c *Config) leaveStopped(ctx context.Context) error {
 	case err != nil:
 		return err
 	case isRepair:
-		return fmt.Errorf("%w %s: it is stopped on a machine that is not healthy; to start it, run there: systemctl restart lock-restart@%s",
-			ErrNoUnit, c.Unit, strings.TrimSuffix(c.Unit, ".service"))
+		return fmt.Errorf("%w %s: it is stopped on a machine that is not healthy; to start it, run there: systemctl restart %s",
+			ErrNoUnit, c.Unit, input.ShellWord("lock-restart@"+strings.TrimSuffix(c.Unit, ".service")))
 	}
 	return ErrStopped
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -30,8 +31,8 @@ func (c *Config) CheckLeadership(ctx context.Context) error {
 	case err != nil:
 		return err
 	case status.State == standby.BackingOff && status.IsDown:
-		return fmt.Errorf("%w %s: no machine runs it, and this one is %s. After a repair, run: systemctl restart lock-leader@%[2]s",
-			ErrNoUnit, c.Unit, status.Text)
+		return fmt.Errorf("%w %s: no machine runs it, and this one is %s. After a repair, run: systemctl restart %s",
+			ErrNoUnit, c.Unit, status.Text, input.ShellWord("lock-leader@"+c.Unit))
 	case status.State != standby.Leading:
 		return ErrStandby
 	}

@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func (d *Decision) check() error {
@@ -23,8 +24,8 @@ func (d *Decision) check() error {
 // checkNotEnded returns [ErrConflict] if no change can make a machine act.
 func (r *Rollout) checkNotEnded(now time.Time) error {
 	if r.AwaitsCancel(now) {
-		return errorf(ErrConflict, "rollout %s is over: %s. Its pause still keeps its machines from rebooting; to end that, run: locksmithctl rollout cancel %[1]s",
-			r.ID, r.Ended(now))
+		return errorf(ErrConflict, "rollout %s is over: %s. Its pause still keeps its machines from rebooting; to end that, run: locksmithctl rollout cancel %s",
+			r.ID, r.Ended(now), input.ShellWord(r.ID))
 	}
 	if why := r.Ended(now); why != "" {
 		return errorf(ErrConflict, "rollout %s is over: %s", r.ID, why)

@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // The failure of a machine in an update is open until an operator retries or skips the machine or cancels the rollout, or until
@@ -89,9 +90,9 @@ func (s *Store) refuseAfterFailure(ctx context.Context, rollouts []*Rollout) err
 		return err
 	}
 
-	return errorf(ErrConflict, "the update in rollout %s has failed on %s. To see why, run: locksmithctl rollout status %[1]s. "+
-		"Then retry or skip those machines with --id %[1]s, or run: locksmithctl rollout cancel %[1]s",
-		open[0].rollout.ID, line.Few(open[0].machines, ", ", maxShown))
+	return errorf(ErrConflict, "the update in rollout %s has failed on %s. To see why, run: locksmithctl rollout status %s. "+
+		"Then retry or skip those machines with --id %[3]s, or run: locksmithctl rollout cancel %[3]s",
+		open[0].rollout.ID, line.Few(open[0].machines, ", ", maxShown), input.ShellWord(open[0].rollout.ID))
 }
 
 // checkCancelable returns [ErrConflict] if a cancel would change nothing.

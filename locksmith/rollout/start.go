@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const (
@@ -113,8 +114,8 @@ func (s *Store) checkOverlap(ctx context.Context, machines []Machine, other *Rol
 	if len(names) == 0 {
 		return nil
 	}
-	return errorf(ErrConflict, "the %s in rollout %s is not over for %s: wait for it, or run: locksmithctl rollout cancel %[2]s",
-		other.Action(), other.ID, line.Few(names, ", ", maxShown))
+	return errorf(ErrConflict, "the %s in rollout %s is not over for %s: wait for it, or run: locksmithctl rollout cancel %s",
+		other.Action(), other.ID, line.Few(names, ", ", maxShown), input.ShellWord(other.ID))
 }
 
 // create writes a draft, the targets, and last the record, if no record of the group has changed since others were read. Each
@@ -165,7 +166,7 @@ func (s *Store) abandon(ctx context.Context, id string, failure error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	if deleted, _ := s.deleteDraft(ctx, id); isInterrupted && !deleted { // otherwise a later start deletes it
-		return errorf(failure, "%v; the rollout may have started: see locksmithctl rollout status %s", failure, id)
+		return errorf(failure, "%v; the rollout may have started: see locksmithctl rollout status %s", failure, input.ShellWord(id))
 	}
 	return failure
 }

@@ -3,29 +3,20 @@
 package shell
 
 import (
-	"strings"
-
-	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes/input"
 )
 
-// Word returns a text as one word for a shell.
-func Word(text string) string { return input.ShellWord(line.Printable(text)) }
-
 // Locksmithctl returns a command of locksmithctl whose last argument is a name.
 func Locksmithctl(words, name string) string {
-	if strings.HasPrefix(name, "-") {
-		words += " --"
-	}
-	return "locksmithctl " + words + " " + Word(name)
+	return "locksmithctl " + words + " " + input.ShellOperand(name)
 }
 
 // Forget returns the command after which nobody waits for a machine.
 func Forget(group, machine string) string {
-	return Locksmithctl("--group "+Word(group)+" forget", machine)
+	return Locksmithctl("--group "+input.ShellWord(group)+" forget", machine)
 }
 
 // Unlock returns the command that releases the slot of a machine. Pass its host name if that is known, and else its ID.
 func Unlock(group, machine string) string {
-	return Locksmithctl("--group "+Word(group)+" unlock", machine)
+	return Locksmithctl("--group "+input.ShellWord(group)+" unlock", machine)
 }

@@ -84,7 +84,7 @@ func failedJob(job recipes.Job, run recipes.JobRun, now time.Time) Problem {
 	if run.Result == recipes.RunUnstarted {
 		p.Summary = "The job " + job.Name + " has not started."
 		p.Cause = "on " + run.Host + ", a unit that it requires has failed, a condition was false, or its start was cancelled"
-		p.Remedy = "Correct that, and start its service with systemctl. To do without this run: coordctl jobs cancel " + operand(job.Name)
+		p.Remedy = "Correct that, and start its service with systemctl. To do without this run: coordctl jobs cancel " + input.ShellOperand(job.Name)
 		p.Commands = append(p.Commands, showLog)
 		return p
 	}
@@ -102,8 +102,8 @@ func overdueJob(job recipes.Job, now time.Time, inPod bool) Problem {
 	p := Problem{Code: JobOverdue, Subject: job.Name, Summary: "The job " + job.Name + " is overdue by " + human.Age(job.Overdue(now)) + "."}
 	if run, isRunning := runInProgress(job); isRunning {
 		p.Cause = "an earlier run on " + run.Host + " has been running for " + human.Age(now.Sub(run.Start))
-		p.Remedy = "If that run hangs, end it with: coordctl jobs cancel " + operand(job.Name)
-		p.Commands = []string{commented("coordctl locks "+operand(job.Name), "shows its process")}
+		p.Remedy = "If that run hangs, end it with: coordctl jobs cancel " + input.ShellOperand(job.Name)
+		p.Commands = []string{commented("coordctl locks "+input.ShellOperand(job.Name), "shows its process")}
 		return p
 	}
 	p.Cause = "no host has started it; its schedule is " + job.Schedule
@@ -122,15 +122,7 @@ func overdueJob(job recipes.Job, now time.Time, inPod bool) Problem {
 }
 
 func showRuns(job recipes.Job) string {
-	return commented("coordctl jobs "+operand(job.Name), "shows its runs")
-}
-
-// operand returns a name as the last argument of a command.
-func operand(name string) string {
-	if strings.HasPrefix(name, "-") {
-		return "-- " + input.ShellWord(name)
-	}
-	return input.ShellWord(name)
+	return commented("coordctl jobs "+input.ShellOperand(job.Name), "shows its runs")
 }
 
 // some returns a number with its label, or "" for 0.

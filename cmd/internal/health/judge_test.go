@@ -343,7 +343,7 @@ func TestOtherPeoplesTextStaysText(t *testing.T) {
 	if text := textOf(p) + p.Subject; strings.ContainsFunc(text, unicode.IsControl) || len(p.Cause) > maxTextBytes {
 		t.Errorf("the problem is %q", text)
 	}
-	if want := `coordctl jobs -- '-x'\''; reboot  [2J'  #`; !strings.HasPrefix(p.Commands[0], want) {
+	if want := `coordctl jobs -- $'-x\047; reboot\012\033[2J'  #`; !strings.HasPrefix(p.Commands[0], want) {
 		t.Errorf("the command is %s, want %s", p.Commands[0], want)
 	}
 }

@@ -62,14 +62,14 @@ func addService(s services.Service, found *findings) {
 		}
 	}
 	p := Problem{Subject: s.Name, Cause: cmp.Or(line.Few(reasons, "; ", maxNames), "a candidate is ready, and has not taken over yet")}
-	forget := "locksmithctl service forget " + operand(s.Name)
+	forget := "locksmithctl service forget " + input.ShellOperand(s.Name)
 	switch next := s.WaitingForEtcd(); {
 	case next != nil:
 		p.Code = ServiceWithoutLeader
 		p.Summary = "No machine runs the service " + s.Name + " under lock-leader@."
 		p.Cause = next.Holder.Host + " is next, and waits for a client of etcd that has a key below " + s.Name + "/"
 		p.Remedy = "Stop the program that leads or locks this name with etcd's library or etcdctl."
-		p.Commands = []string{commented("coordctl locks "+operand(s.Name), "shows that client")}
+		p.Commands = []string{commented("coordctl locks "+input.ShellOperand(s.Name), "shows that client")}
 	case s.IsDown():
 		p.Code = ServiceWithoutLeader
 		p.Summary = "No machine runs the service " + s.Name + "."
@@ -129,7 +129,7 @@ func addServiceReports(s services.Service, found *findings) {
 			p.Summary = "The service " + s.Name + " may have left a mount, an address or other work " + where + "."
 			p.Remedy = "Reboot that machine. Or remove what is left there, and then run: rm " +
 				input.ShellWord("/run/lock-leader/"+f.instance+".cleanup-failed") +
-				" (if lock-leader@ no longer runs there: locksmithctl service forget " + operand(s.Name) + " HOST)"
+				" (if lock-leader@ no longer runs there: locksmithctl service forget " + input.ShellOperand(s.Name) + " HOST)"
 		case ServiceNotConfined:
 			p.Summary = "The service " + s.Name + " could run " + where + " while another machine leads."
 		case ServiceSettingConflict:

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/safety"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func judgeSpace(f *facts, found *findings) (State, string) {
@@ -159,7 +160,7 @@ func (v memberView) addLimits(members []*coordv1.MemberView, limits []*coordv1.F
 
 // raiseLimit returns the command that lets a prefix grow to twice what it uses, if every store and disk has room for that.
 func (v memberView) raiseLimit(l *coordv1.Folder, flag string, used int64) []string {
-	prefix := operand(string(l.GetPrefix()))
+	prefix := input.ShellOperand(string(l.GetPrefix()))
 	lacksRoom := func(m *coordv1.MemberView) bool {
 		grown := statusOf(m).GetDbSize() + l.GetBytes()
 		return exceeds(grown, statusOf(m).GetDbSizeQuota(), roomyPercent) ||

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const (
@@ -45,7 +47,7 @@ func (s *Report) Disagreement() error {
 		return fmt.Errorf("--lost names a member: %s. First run 'coordctl member remove'", names)
 	}
 	if len(s.MayVote) > 0 {
-		return fmt.Errorf("a lost observer can still get a vote. First run 'coordctl member retire %s'", s.MayVote[0])
+		return fmt.Errorf("a lost observer can still get a vote. First run 'coordctl member retire %s'", input.ShellWord(s.MayVote[0]))
 	}
 	if names := s.Names(Machine.differsInTLS); names != "" && !s.hasOwnTLS {
 		return fmt.Errorf("the asked machine and %s do not both use TLS. During a move, --secret-file needs --allow-plain beside it, on every machine", names)

@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -152,7 +153,7 @@ func (s *Storage) checkNoOtherCluster(cluster *member.Cluster, listed []*coordpb
 
 func (s *Storage) otherClusterError(listed *coordpb.Member, other *coordpb.MembersResponse) error {
 	join := fmt.Sprintf("To join that cluster, run 'coordctl member add %s --peer-urls=%s' there, and start this member with the settings that it prints",
-		s.Name, strings.Join(s.PeerURLs, ","))
+		input.ShellWord(s.Name), input.ShellWord(strings.Join(s.PeerURLs, ",")))
 	if at := member.IndexByURLs(other.GetMembers(), s.PeerURLs); at >= 0 {
 		join = "That cluster has a member at this address. If it was restored, restore this member in the same way. " +
 			"If the member was only just added, start it with --initial-cluster-state existing. " +

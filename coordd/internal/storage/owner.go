@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // checkOwner refuses the data of another member: two processes must never vote as one, and a copied
@@ -57,7 +58,7 @@ func (s *Storage) checkFlagsAreOf(stored *coordpb.Member) error {
 func (s *Storage) otherOwnerError(stored *coordpb.Member) error {
 	urls := strings.Join(s.PeerURLs, ",")
 	err := fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, with --join if it had that, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
-		s.Dir.Data, stored.Name, strings.Join(stored.PeerUrls, ","), s.Name, urls, stored.Name, stored.Id, urls)
+		s.Dir.Data, stored.Name, strings.Join(stored.PeerUrls, ","), s.Name, urls, input.ShellWord(stored.Name), stored.Id, input.ShellWord(urls))
 	if s.isUnnamed() {
 		return fmt.Errorf("%w. If the data were restored, and you need no write since then, %s", err, s.adviseRestoreAgain())
 	}

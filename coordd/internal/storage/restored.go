@@ -81,11 +81,8 @@ func (s *Storage) adviseRestoreAgain() string {
 	}
 	restore = append(restore, "--name", s.Name, "--initial-advertise-peer-urls", strings.Join(s.PeerURLs, ","),
 		"--initial-cluster", s.InitialCluster, "--initial-cluster-token", s.InitialClusterToken)
-	for i, word := range restore {
-		restore[i] = input.ShellWord(word)
-	}
 
 	return fmt.Sprintf("stop the service, and restore the data again with these flags: `%s && %s`. "+
 		"All members need the same backup and the same --initial-cluster, so first add any member that this list lacks. See %s",
-		s.moveAside(now), strings.Join(restore, " "), page)
+		s.moveAside(now), input.ShellWords(restore...), page)
 }

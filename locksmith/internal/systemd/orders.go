@@ -11,6 +11,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -57,7 +58,7 @@ func (m Manager) Restart(ctx context.Context, unit string) error {
 	case err != nil:
 		return fmt.Errorf("restart of %s: %w", unit, err)
 	case after.Invocation == before.Invocation && after.Result.name == "start-limit-hit":
-		return fmt.Errorf("restart of %s: systemd did not start it; the unit is %s: run 'systemctl reset-failed %[1]s' first", unit, &after)
+		return fmt.Errorf("restart of %s: systemd did not start it; the unit is %s: run 'systemctl reset-failed %s' first", unit, &after, input.ShellWord(unit))
 	case after.Invocation == before.Invocation:
 		return fmt.Errorf("restart of %s: systemd did not start it; the unit is %s", unit, &after)
 	case after.HasFailed():

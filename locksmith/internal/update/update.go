@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // defaultDir is the state directory of both the agent and locksmith-update@.service.
@@ -75,7 +76,7 @@ func (u Unit) Check(ctx context.Context) error {
 func checkFit(name string, s *systemd.Unit) error {
 	switch {
 	case !s.Load.IsLoaded():
-		return fmt.Errorf("systemd cannot load %s (%s): see systemctl status %[1]s", name, s.Load)
+		return fmt.Errorf("systemd cannot load %s (%s): see systemctl status %s", name, s.Load, input.ShellWord(name))
 	case !s.OneShot:
 		return fmt.Errorf("%s needs Type=oneshot, so that systemd tells when the update has ended", name)
 	case s.RefusesStart:

@@ -2,7 +2,7 @@ package plan
 
 import (
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/locksmith/shell"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // OutdatedWarning says what to do about the agents that [slots.GroupView.OutdatedAgents] names.
@@ -17,7 +17,7 @@ func (p *Plan) ReleaseWarnings() (warnings []string) {
 	}
 	if len(p.IgnoreDefault) > 0 {
 		warnings = append(warnings, "these agents are of an earlier release, and go down beside crashed and unhealthy machines until you upgrade them "+
-			"or run 'locksmithctl --group "+shell.Word(p.Group)+" policy --count-missing': "+line.Few(p.IgnoreDefault, ", ", maxNamesShown))
+			"or run 'locksmithctl --group "+input.ShellWord(p.Group)+" policy --count-missing': "+line.Few(p.IgnoreDefault, ", ", maxNamesShown))
 	}
 	return warnings
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Progress is how far a machine is in its reboot.
@@ -150,9 +151,9 @@ type Plan struct {
 
 // PausedUnitNotes returns a note for each group of PausedUnits.
 func (p *Plan) PausedUnitNotes() (notes []string) {
-	const note = "Restarts in group %[1]s are PAUSED by %[2]s. To end that, run: locksmithctl --group '%[1]s' resume"
+	const note = "Restarts in group %s are PAUSED by %s. To end that, run: locksmithctl --group %s resume"
 	for _, group := range slices.Sorted(maps.Keys(p.PausedUnits)) {
-		notes = append(notes, fmt.Sprintf(note, group, p.PausedUnits[group].By))
+		notes = append(notes, fmt.Sprintf(note, group, p.PausedUnits[group].By, input.ShellWord(group)))
 	}
 	return notes
 }
@@ -169,7 +170,7 @@ func (p *Plan) OtherRestartNotes() (notes []string) {
 		if progress != "" {
 			note += " (" + progress + ")"
 		}
-		notes = append(notes, note+". See: locksmithctl --group "+shell.Word(r.Group)+" plan")
+		notes = append(notes, note+". See: locksmithctl --group "+input.ShellWord(r.Group)+" plan")
 	}
 	return notes
 }

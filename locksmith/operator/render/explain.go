@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 var meanings = map[plan.Progress]string{
@@ -96,7 +97,7 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 		fmt.Fprintf(w, "  %-11s %s\n", "Not before:", human.Time(m.Opens.Local()))
 	}
 	if m.Hold != nil {
-		fmt.Fprintf(w, "To end its hold, run: %s\n", shell.Locksmithctl("--group "+shell.Word(group)+" unhold", m.Name()))
+		fmt.Fprintf(w, "To end its hold, run: %s\n", shell.Locksmithctl("--group "+input.ShellWord(group)+" unhold", m.Name()))
 	}
 	unlock := shell.Unlock(group, m.Name())
 	if m.Holder != nil && plan.IsUndone(m.Holder) {

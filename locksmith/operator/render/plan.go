@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Plan writes a plan. With all, it also lists idle machines.
@@ -70,11 +71,11 @@ func Plan(w io.Writer, p *plan.Plan, all bool) {
 	printRefused(w, p.RefusedClients)
 	printAbsent(w, p)
 	if count[plan.Missing] > 0 && !p.Policy.CountsMissing() {
-		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group %s policy --count-missing\n", shell.Word(p.Group))
+		fmt.Fprintf(w, "Missing machines do not count as down. To change that, run: locksmithctl --group %s policy --count-missing\n", input.ShellWord(p.Group))
 	}
 	printBroken(w, p)
 	if count[needsReboot] > 0 && len(p.Rollouts) == 0 {
-		fmt.Fprintf(w, "\nThe group reboots only in rollouts. To start one, run: locksmithctl rollout start --group %s --needed\n", shell.Word(p.Group))
+		fmt.Fprintf(w, "\nThe group reboots only in rollouts. To start one, run: locksmithctl rollout start --group %s --needed\n", input.ShellWord(p.Group))
 	}
 	printOpenRollouts(w, p.Rollouts)
 }
@@ -121,7 +122,7 @@ func printBroken(w io.Writer, p *plan.Plan) {
 	default:
 		fmt.Fprintf(w, "\nWarning: unhealthy machines do not count as down, so others may go down beside them: %s\n",
 			line.Printable(line.Few(broken, ", ", maxNamesInCell)))
-		fmt.Fprintf(w, "To change that, run: locksmithctl --group %s policy --count-missing\n", shell.Word(p.Group))
+		fmt.Fprintf(w, "To change that, run: locksmithctl --group %s policy --count-missing\n", input.ShellWord(p.Group))
 	}
 }
 
@@ -143,7 +144,7 @@ func printOpenRollouts(w io.Writer, rollouts []plan.OpenRollout) {
 			fmt.Fprintf(w, "\nWarning: %s\n", r.Binds)
 			continue
 		}
-		fmt.Fprintf(w, "\nRollout %s (%s) is not over, and may include idle machines: locksmithctl rollout status %[1]s\n", r.ID, line.Printable(r.Action))
+		fmt.Fprintf(w, "\nRollout %s (%s) is not over, and may include idle machines: locksmithctl rollout status %s\n", r.ID, line.Printable(r.Action), input.ShellWord(r.ID))
 		if r.Binds.Code != "" {
 			fmt.Fprintf(w, "Its machines do not reboot for their own updates either: %s.\n", r.Binds)
 		}
@@ -225,7 +226,7 @@ func printDamage(w io.Writer, damaged []*slots.DamagedError) {
 	for _, d := range damaged[:min(len(damaged), maxDamageShown)] {
 		fmt.Fprintf(w, "CANNOT READ %s: %s\n", d.Key, line.Printable(d.Why))
 		if d.ID != "" {
-			fmt.Fprintf(w, "  No machine gets a slot until it is removed: %s\n", shell.Locksmithctl("--group "+shell.Word(d.Group)+" unlock --force", d.ID))
+			fmt.Fprintf(w, "  No machine gets a slot until it is removed: %s\n", shell.Locksmithctl("--group "+input.ShellWord(d.Group)+" unlock --force", d.ID))
 		}
 	}
 	if more := len(damaged) - maxDamageShown; more > 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const (
@@ -78,7 +79,7 @@ func Start(w io.Writer, r *report.Report, dryRun bool) {
 	printProblems(w, r.Problems, false)
 	printLeftOut(w, r, dryRun)
 	if !dryRun {
-		fmt.Fprintf(w, "\nTo follow it, run: locksmithctl rollout wait %s\n", r.ID)
+		fmt.Fprintf(w, "\nTo follow it, run: locksmithctl rollout wait %s\n", input.ShellWord(r.ID))
 	}
 }
 
@@ -115,11 +116,11 @@ func printProgress(w io.Writer, r *report.Report, withBar bool) {
 	case report.Scheduled:
 		fmt.Fprintf(w, "It begins %s.\n", fromNow(r.Begins, r.Now))
 	case report.Paused:
-		fmt.Fprintf(w, "It is %s\nTo go on, run: locksmithctl rollout resume %s\n", line.Printable(report.Decided("paused", r.Paused)), r.ID)
+		fmt.Fprintf(w, "It is %s\nTo go on, run: locksmithctl rollout resume %s\n", line.Printable(report.Decided("paused", r.Paused)), input.ShellWord(r.ID))
 	case report.Failed, report.Stuck:
 		fmt.Fprintf(w, "No machine can go on while the problems below last. The rollout stays open until %s.\n",
 			human.Time(r.Expires.Local()))
-		fmt.Fprintf(w, "To end it, run: locksmithctl rollout cancel %s\n", r.ID)
+		fmt.Fprintf(w, "To end it, run: locksmithctl rollout cancel %s\n", input.ShellWord(r.ID))
 	case report.Done:
 		fmt.Fprintf(w, "It took %s.\n", human.Age(r.Ended.Sub(r.Begins)))
 	case report.Canceled:

@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const maxUpdatesShown = 20
@@ -36,7 +37,7 @@ func printUpdates(w io.Writer, r *report.Report, all bool) {
 			rebootedText(&m.Update), updateNote(&m.Update))
 	}
 	if hidden > 0 {
-		fmt.Fprintf(w, "and %d more: see locksmithctl rollout status %s --all\n", hidden, r.ID)
+		fmt.Fprintf(w, "and %d more: see locksmithctl rollout status %s --all\n", hidden, input.ShellWord(r.ID))
 	}
 	if untried > 0 {
 		fmt.Fprintf(w, "Warning: %s got a version of a package that no canary has run.\n", countMachines(untried))

@@ -6,6 +6,7 @@ import (
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Advice is a command that helps.
@@ -26,7 +27,7 @@ func slotAdvice(r *slots.Record) []Advice {
 	case r.TakenBy == slots.TakenByAgent:
 		advice = append(advice, readLog("locksmithd"))
 	case plan.IsDelayed(r): // after an unlock alone, it could take the slot again
-		hold := shell.Locksmithctl("--group "+shell.Word(r.Group)+" hold --for 1d --reason stuck", r.ID)
+		hold := shell.Locksmithctl("--group "+input.ShellWord(r.Group)+" hold --for 1d --reason stuck", r.ID)
 		advice = append(advice, readLog("zincati"), Advice{"to refuse its requests for a day", hold})
 	}
 	return append(advice, Advice{"to risk the next one", UnlockCommand(r)})
@@ -38,12 +39,12 @@ func lookAdvice(group, name string) []Advice {
 }
 
 func readLog(unit string) Advice {
-	return Advice{"on that machine", "journalctl -u " + shell.Word(unit)}
+	return Advice{"on that machine", "journalctl -u " + input.ShellWord(unit)}
 }
 
 // explainAdvice returns the command that says why a machine waits.
 func explainAdvice(group, name string) Advice {
-	return Advice{"for details", shell.Locksmithctl("--group "+shell.Word(group)+" explain", name)}
+	return Advice{"for details", shell.Locksmithctl("--group "+input.ShellWord(group)+" explain", name)}
 }
 
 // forgetAdvice returns the command that takes a machine off the list.
@@ -54,9 +55,9 @@ func forgetAdvice(group string, m *plan.Machine) Advice {
 // DamageAdvice returns the command that removes a key which cannot be read.
 func DamageAdvice(d *slots.DamagedError) Advice {
 	if d.ID != "" {
-		return Advice{"when you have checked the machine", shell.Locksmithctl("--group "+shell.Word(d.Group)+" unlock --force --reason unreadable", d.ID)}
+		return Advice{"when you have checked the machine", shell.Locksmithctl("--group "+input.ShellWord(d.Group)+" unlock --force --reason unreadable", d.ID)}
 	}
-	return Advice{"if no newer release has written it; then set its limits again", "coordctl del " + shell.Word(d.Key)}
+	return Advice{"if no newer release has written it; then set its limits again", "coordctl del " + input.ShellWord(d.Key)}
 }
 
 // LimitAdvice returns the command that lets one machine of a group or, with "", of the cluster go down.
@@ -64,12 +65,12 @@ func LimitAdvice(group string) Advice {
 	if group == "" {
 		return Advice{"to go on", "locksmithctl policy --cluster --max 1"}
 	}
-	return Advice{"to go on", "locksmithctl --group " + shell.Word(group) + " set-max 1"}
+	return Advice{"to go on", "locksmithctl --group " + input.ShellWord(group) + " set-max 1"}
 }
 
 // UpdateCommand returns the command that updates a group now.
 func UpdateCommand(group string) string {
-	return "locksmithctl rollout start --group " + shell.Word(group) + " --update"
+	return "locksmithctl rollout start --group " + input.ShellWord(group) + " --update"
 }
 
 // UnlockCommand returns the command that releases a slot.

@@ -14,8 +14,8 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/rollout"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const (
@@ -176,7 +176,7 @@ func (rd *Reader) RolloutCaveats(ctx context.Context, v *rollout.View, fleet *sl
 			u.Groups = append(u.Groups, name)
 		}
 	}
-	pause := "To stop them, run: locksmithctl pause --group " + shell.Word(v.Group) + " --reason WHY"
+	pause := "To stop them, run: locksmithctl pause --group " + input.ShellWord(v.Group) + " --reason WHY"
 	c.warn("these machines have a request of their own, and reboot anyway:", u.OwnRequests, pause)
 	c.warn("these agents follow no rollouts, and wait for this one only if their user may read "+rollout.Prefix(rd.prefix)+":", u.NotFollowing, "")
 	c.warn("FleetLock clients are in no rollout, and reboot anyway:", u.FleetLock, pause)

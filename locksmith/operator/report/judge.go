@@ -15,6 +15,7 @@ import (
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const (
@@ -111,9 +112,9 @@ func (j *judge) run() {
 // expiry returns the problem of the machines that are too late.
 func (j *judge) expiry() Problem {
 	p := groupProblem(reason.NoWindow, "the rollout expires before the turn of "+line.Few(j.tooLate, ", ", maxNames),
-		Advice{"to see why", "locksmithctl --group " + shell.Word(j.Group) + " plan"}, Advice{"to see a machine's windows, there", "locksmithd config"})
+		Advice{"to see why", "locksmithctl --group " + input.ShellWord(j.Group) + " plan"}, Advice{"to see a machine's windows, there", "locksmithd config"})
 	if j.ID != "" { // not a dry run
-		p.Advice = append(p.Advice, Advice{"to start another with a later --expires", "locksmithctl rollout cancel " + j.ID})
+		p.Advice = append(p.Advice, Advice{"to start another with a later --expires", "locksmithctl rollout cancel " + input.ShellWord(j.ID)})
 	}
 	return p
 }
@@ -289,7 +290,7 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 	case seen.Hold != nil && !seen.Hold.Until.Before(j.Expires):
 		p.Because(reason.OnHold, withReasons("it is on hold until after the rollout expires", seen.Hold.Reason))
 		p.Since = seen.Hold.Since
-		p.Advice = []Advice{{"to end the hold", shell.Locksmithctl("--group "+shell.Word(j.Group)+" unhold", m.Name)}}
+		p.Advice = []Advice{{"to end the hold", shell.Locksmithctl("--group "+input.ShellWord(j.Group)+" unhold", m.Name)}}
 	case m.Preparation.Error != "" && !seen.IsAbsent():
 		return j.diagnosePreparation(m)
 	case general != nil && general.Kind == KindStuck && j.Unit == "" && seen.Standing != plan.Settled: // the reboot may mend an unhealthy one
@@ -403,7 +404,7 @@ func (j *judge) isAwaitedAfterSkip(m *Machine, p *Problem) bool {
 // command returns a command about a machine of the rollout.
 func (j *judge) command(verb string, m *Machine) string {
 	if j.ID == "" { // a dry run
-		return shell.Locksmithctl("--group "+shell.Word(j.Group)+" rollout "+verb, m.Name)
+		return shell.Locksmithctl("--group "+input.ShellWord(j.Group)+" rollout "+verb, m.Name)
 	}
 	return shell.Locksmithctl("rollout "+verb+" --id "+j.ID, m.Name)
 }
@@ -521,7 +522,7 @@ func (j *judge) blame(never []plan.Machine, others []awaited) {
 		}
 	}
 	if len(j.Problems) == 0 && len(j.tooLate) == 0 {
-		p := Problem{Kind: KindStuck, Advice: []Advice{{"to see the limits", "locksmithctl --group " + shell.Word(j.Group) + " policy"}}}
+		p := Problem{Kind: KindStuck, Advice: []Advice{{"to see the limits", "locksmithctl --group " + input.ShellWord(j.Group) + " policy"}}}
 		p.Because(reason.Other, never[0].Name()+" gets no slot", never[0].Reasons...)
 		j.Problems = append(j.Problems, p)
 	}
@@ -540,7 +541,7 @@ func (j *judge) competes(r *slots.Record) bool {
 func (j *judge) groupProblems() (all []Problem) {
 	if d := j.fleet.Stops(j.scenario.Group); d != nil {
 		p := groupProblem(reason.Damaged, "no machine gets a slot while this key is unreadable: "+d.Key,
-			Advice{"for details", "locksmithctl --group " + shell.Word(j.Group) + " plan"})
+			Advice{"for details", "locksmithctl --group " + input.ShellWord(j.Group) + " plan"})
 		p.Reasons[0].Subject = d.Key
 		all = append(all, p)
 	}

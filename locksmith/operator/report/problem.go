@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Code names a problem in 'coordctl status' and in the console. Scripts rely on it.
@@ -102,7 +103,7 @@ func diagnoseExpiry(id string) Problem {
 func DiagnosePause(group string, pause *slots.Pause) Problem {
 	what, flags := "the cluster", "--cluster"
 	if group != "" {
-		what, flags = "group "+group, "--group "+shell.Word(group)
+		what, flags = "group "+group, "--group "+input.ShellWord(group)
 	}
 	p := Problem{Kind: KindPaused, Since: pause.Since, Advice: []Advice{{"to go on", "locksmithctl resume " + flags}}}
 	p.Because(reason.Paused, withReasons(what+" is paused by "+pause.By, pause.Reason))

@@ -6,8 +6,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/rollout"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // unhealthyEffect says what a machine that [plan.Machine.IsBroken] means for the others of its group.
@@ -30,7 +30,7 @@ func unhealthyAdvice(group string, m *plan.Machine) []Advice {
 	case m.Down:
 		return append(advice, Advice{"to let others go down", m.ForgetCommand(group)})
 	}
-	return append(advice, Advice{"to make others wait", "locksmithctl --group " + shell.Word(group) + " policy --count-missing"})
+	return append(advice, Advice{"to make others wait", "locksmithctl --group " + input.ShellWord(group) + " policy --count-missing"})
 }
 
 // diagnoseHealth finds a machine without a slot whose checks have been failing for too long.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/fileowner"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const (
@@ -69,10 +70,10 @@ func (h *handover) finish(r cli.Request) {
 	switch {
 	case h == nil:
 	case h.to.IsRoot():
-		r.Notef("The files in %s belong to root. If coordd runs as another user: chown -R %s: %[1]s", h.dir, fileowner.ServiceUser)
+		r.Notef("The files in %s belong to root. If coordd runs as another user: chown -R %s: %s", h.dir, fileowner.ServiceUser, input.ShellWord(h.dir))
 	default:
 		if err := h.chownAll(); err != nil {
-			r.Notef("Warning: %v. Run: chown -R %s %s", err, h.to, h.dir)
+			r.Notef("Warning: %v. Run: chown -R %s %s", err, h.to, input.ShellWord(h.dir))
 			return
 		}
 		r.Notef("The files in %s belong to user %s", h.dir, h.to)

@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/fileowner"
 	"github.com/coordd/coordd/cmd/coordctl/internal/freshness"
 	"github.com/coordd/coordd/coordd/datatool"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func snapshotRestoreCommand(f *pflag.FlagSet) cli.Command {
@@ -134,9 +135,9 @@ func noteAgeOfStore(r cli.Request, path string) {
 }
 
 func printNextSteps(r cli.Request, cfg datatool.RestoreConfig) {
-	start := "coordd --data-dir " + cfg.DataDir
+	start := "coordd --data-dir " + input.ShellWord(cfg.DataDir)
 	if cfg.WALDir != "" {
-		start += " --wal-dir " + cfg.WALDir
+		start += " --wal-dir " + input.ShellWord(cfg.WALDir)
 	}
 	if filepath.Clean(cfg.DataDir) == serviceDataDir {
 		start = "systemctl start --no-block coordd"

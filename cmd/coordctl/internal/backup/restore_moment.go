@@ -56,7 +56,7 @@ func choosePointInTime(r cli.Request, cfg datatool.RestoreConfig, at string, rev
 		return m, exit.BadArguments("--skip-hash-check works only with a file, such as a base of this directory")
 	case byRevision || !hasOthers(cfg):
 	case !byTime:
-		return m, exit.BadArguments("all members must restore the same moment: give --rev, or --at with a date and a zone; `coordctl backup list %s` shows both", cfg.Snapshot)
+		return m, exit.BadArguments("all members must restore the same moment: give --rev, or --at with a date and a zone; `coordctl backup list %s` shows both", input.ShellWord(cfg.Snapshot))
 	case errRelative != nil:
 		return m, exit.BadArguments("all members must restore the same moment, but %q depends on when the command runs: give all of them %s", at, flagFor(m))
 	case dependsOnZone(at, m.Time):

@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/cmd/internal/diagnose"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // CheckCommand returns coordctl check. data is its subcommand for the files of a stopped member.
@@ -112,7 +113,7 @@ func needsLoad(r cli.Request) string {
 func (l *load) checkUnused(r cli.Request) error {
 	resp, err := r.Get(r.Ctx, l.prefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
 	if err == nil && len(resp.Kvs) > 0 {
-		err = exit.WithCode(exit.InvalidInput, fmt.Errorf("prefix %q has keys. Delete with 'coordctl del --prefix %[1]s' first", l.prefix))
+		err = exit.WithCode(exit.InvalidInput, fmt.Errorf("prefix %q has keys. Delete with 'coordctl del --prefix %s' first", l.prefix, input.ShellWord(l.prefix)))
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -52,7 +53,7 @@ func retire(r cli.Request) error {
 		case r.Ctx.Err() != nil:
 			return exit.WithAdvice(
 				fmt.Errorf("%s must keep running: %s", progress.machine, cmp.Or(reported, "the cluster has not answered")),
-				fmt.Sprintf("the cluster continues; run this command again, or undo it with `coordctl member keep --allow %s`", progress.machine),
+				fmt.Sprintf("the cluster continues; run this command again, or undo it with `coordctl member keep --allow %s`", input.ShellWord(progress.machine)),
 			)
 		case err != nil && !storeerr.IsTransient(err):
 			return err

@@ -77,7 +77,7 @@ func (c *certifier) inspectFolder(r cli.Request, f *newFolder) error {
 
 // certifyLine returns the command that adds a certificate to the folder.
 func (f *newFolder) certifyLine() string {
-	return fmt.Sprintf("`coordctl credentials refresh %s --dir %s --certificate`", f.user, input.ShellWord(f.dir))
+	return fmt.Sprintf("`coordctl credentials refresh %s --dir %s --certificate`", input.ShellWord(f.user), input.ShellWord(f.dir))
 }
 
 // loadSecret reads the secret, and checks that the machines will accept what it makes. A member that is down does not
@@ -155,7 +155,7 @@ func (c *certifier) write(r cli.Request, f *newFolder, login string) error {
 		return err
 	}
 	if all := c.keyring.Fingerprints(); len(all) > 1 {
-		r.Notef("The secret %s has signed the certificate. If that is the old one, run `coordctl credentials refresh %s` when the new line is at the top.", all[0], f.user)
+		r.Notef("The secret %s has signed the certificate. If that is the old one, run `coordctl credentials refresh %s` when the new line is at the top.", all[0], input.ShellWord(f.user))
 	}
 	return nil
 }

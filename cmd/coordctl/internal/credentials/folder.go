@@ -78,9 +78,9 @@ func (f *newFolder) readPassword() (string, error) {
 // createAdvice is for a user that does not exist.
 func (f *newFolder) createAdvice() string {
 	if f.isComplete() {
-		return fmt.Sprintf("to create it again, first delete or move the folder %s, and then run `coordctl credentials new %s`", f.dir, f.user)
+		return fmt.Sprintf("to create it again, first delete or move the folder %s, and then run `coordctl credentials new %s`", f.dir, input.ShellWord(f.user))
 	}
-	return fmt.Sprintf("`coordctl credentials new %s` creates it", f.user)
+	return fmt.Sprintf("`coordctl credentials new %s` creates it", input.ShellWord(f.user))
 }
 
 // checkUnused is checkOwner, and also fails if the folder is complete. It returns the password of an attempt that has
@@ -91,7 +91,7 @@ func (f *newFolder) checkUnused() (pending string, err error) {
 	}
 	if f.isComplete() {
 		return "", exit.WithAdvice(fmt.Errorf("the folder %s has credentials already", f.dir),
-			fmt.Sprintf("`coordctl credentials renew %s` replaces the password; if the user was deleted, delete the folder %s and run this command again", f.user, f.dir))
+			fmt.Sprintf("`coordctl credentials renew %s` replaces the password; if the user was deleted, delete the folder %s and run this command again", input.ShellWord(f.user), f.dir))
 	}
 	password, _ := input.ReadFile(filepath.Join(f.dir, credfile.PendingPassword), input.MaxTextBytes) // without it, no attempt has created the user
 	return string(password), nil

@@ -83,7 +83,7 @@ func (i *issuer) run(r cli.Request, issue func(cli.Request) error) error {
 		}
 		for _, id := range missing {
 			r.Notef("Warning: the folder lacks the CA of the members' secret %s, because %s lacks it. Before the change of the secret goes on, "+
-				"run `coordctl credentials refresh %s --dir %s` on a member.", id, cmp.Or(r.Folder, r.SecretFile), i.folder.user, input.ShellWord(i.folder.dir))
+				"run `coordctl credentials refresh %s --dir %s` on a member.", id, cmp.Or(r.Folder, r.SecretFile), input.ShellWord(i.folder.user), input.ShellWord(i.folder.dir))
 		}
 		if err := i.readKeptEndpoints(r); err != nil {
 			return err
@@ -265,7 +265,7 @@ func (i *issuer) freeName(r cli.Request, earlier string) error {
 		}
 	}
 	return exit.WithAdvice(fmt.Errorf("the user %s exists", name),
-		fmt.Sprintf("`coordctl credentials renew %s` gives it a new password and folder; `coordctl user delete %[1]s` frees the name", name))
+		fmt.Sprintf("`coordctl credentials renew %s` gives it a new password and folder; `coordctl user delete %[1]s` frees the name", input.ShellWord(name)))
 }
 
 func (i *issuer) turnUsersOn(r cli.Request) error {

@@ -19,6 +19,7 @@ import (
 	"github.com/coordd/coordd/cmd/internal/secrets"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/credentials"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 func refreshCredentialsCommand(f *pflag.FlagSet) cli.Command {
@@ -55,7 +56,7 @@ func (i *issuer) checkRefresh(r cli.Request) error {
 	}
 	if _, err := os.Stat(filepath.Join(i.folder.dir, credentials.PasswordFile)); err != nil {
 		return exit.WithAdvice(fmt.Errorf("%s is not a complete folder of credentials: %w", i.folder.dir, err),
-			fmt.Sprintf("name the folder with --dir; if it is lost, `coordctl credentials renew %s` writes one with a new password", i.folder.user))
+			fmt.Sprintf("name the folder with --dir; if it is lost, `coordctl credentials renew %s` writes one with a new password", input.ShellWord(i.folder.user)))
 	}
 	if err := i.folder.checkOwner(); err != nil {
 		return err
@@ -107,7 +108,7 @@ func (i *issuer) provePassword(r cli.Request) (string, error) {
 	case storeerr.Is(err, rpctypes.ErrUserNotFound):
 		return "", exit.WithAdvice(fmt.Errorf("the user %s does not exist", name), doubt+i.folder.createAdvice())
 	case storeerr.Is(err, rpctypes.ErrAuthFailed):
-		advice := fmt.Sprintf("name the current folder with --dir, or replace the password with `coordctl credentials renew %s`", name)
+		advice := fmt.Sprintf("name the current folder with --dir, or replace the password with `coordctl credentials renew %s`", input.ShellWord(name))
 		return "", exit.WithAdvice(fmt.Errorf("the folder %s does not have the current password of %s", dir, name),
 			doubt+cmp.Or(credfile.PendingAdvice(dir), advice))
 	}

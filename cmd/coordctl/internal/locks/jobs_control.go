@@ -75,7 +75,7 @@ func cancelJob(r cli.Request) (output.Result, error) {
 	run, err := admin.CancelJob(r.Ctx, session, name)
 	if errors.Is(err, admin.ErrNoRun) {
 		return output.Result{}, exit.WithAdvice(fmt.Errorf("the job %q is neither running nor due", name),
-			fmt.Sprintf("`coordctl jobs %s` shows its runs", input.ShellWord(name)))
+			fmt.Sprintf("`coordctl jobs %s` shows its runs", input.ShellOperand(name)))
 	}
 	changed := changedRun{Job: name, Due: run.Due, Running: run.Result == recipes.RunRunning}
 	write := func(t *output.Text) {

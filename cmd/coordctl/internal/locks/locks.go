@@ -22,6 +22,7 @@ import (
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // contenderQuery selects which holders and waiters to show.
@@ -218,7 +219,7 @@ func (l listings) checkReadable(targets []string) error {
 func nothingHeld(name string) error {
 	return exit.WithAdvice(
 		fmt.Errorf("nobody holds %q or waits for it", name),
-		fmt.Sprintf("`coordctl locks` shows all locks; `coordctl get --prefix %s/` shows those of coordctl lock and etcdctl lock", name),
+		fmt.Sprintf("`coordctl locks` shows all locks; `coordctl get --prefix %s` shows those of coordctl lock and etcdctl lock", input.ShellOperand(name+"/")),
 	)
 }
 

@@ -182,7 +182,7 @@ func explainRun(r cli.Request, c *child, outcome, unrecorded error) error {
 		r.Notef("coordctl: this run of %s was cancelled, so no host repeats it", c.Args[0])
 	case errors.Is(unrecorded, recipes.ErrInterrupted):
 		r.Notef("coordctl: %s was interrupted, so this run does not count: the next host runs it; to prevent that: coordctl jobs cancel %s",
-			c.Args[0], input.ShellWord(c.options.lock))
+			c.Args[0], input.ShellOperand(c.options.lock))
 	case outcome == nil:
 		return fmt.Errorf("%s has run, but another host may run it again: %w", c.Args[0], unrecorded)
 	default:
@@ -195,7 +195,7 @@ func explainRun(r cli.Request, c *child, outcome, unrecorded error) error {
 func (o *runOptions) explainSkip(r cli.Request, due time.Time, err error) error {
 	switch {
 	case errors.Is(err, recipes.ErrRanInFuture):
-		return fmt.Errorf("%w; check the clocks of the hosts, then forget that run: coordctl jobs forget %s", err, o.lock)
+		return fmt.Errorf("%w; check the clocks of the hosts, then forget that run: coordctl jobs forget %s", err, input.ShellOperand(o.lock))
 	case err != nil && r.Ctx.Err() != nil:
 		return exit.WithCode(exit.NotAcquired, errInterrupted)
 	case err != nil:
@@ -225,7 +225,7 @@ func (o *runOptions) lastRunText(r cli.Request, due time.Time) string {
 	}
 	said += " is recorded as " + resultText(t, run)
 	if run.Result == recipes.RunFailed || run.Result == recipes.RunCancelled {
-		said += "; to repeat it: coordctl jobs retry " + input.ShellWord(o.lock)
+		said += "; to repeat it: coordctl jobs retry " + input.ShellOperand(o.lock)
 	}
 	return said
 }

@@ -3,6 +3,8 @@ package damage
 import (
 	"errors"
 	"fmt"
+
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // ErrDamaged says that a member's data cannot be used.
@@ -63,7 +65,7 @@ func (r *Report) Remedy() string {
 	case v == NoData:
 		return fmt.Sprintf("If all is lost, start coordd once with %s beside its flags: it comes back as a new member with what the others have", RebuildFlag)
 	case r.Contents != nil && len(r.Contents.Members) == 1:
-		return fmt.Sprintf("There is no other member: restore a backup with 'coordctl snapshot restore'; or, without what only the log had, 'coordctl snapshot restore %s --skip-hash-check'", r.Store.File)
+		return fmt.Sprintf("There is no other member: restore a backup with 'coordctl snapshot restore'; or, without what only the log had, 'coordctl snapshot restore %s --skip-hash-check'", input.ShellWord(r.Store.File))
 	case v == Differs:
 		return fmt.Sprintf(KeepIfOthersLostData+
 			" Otherwise start coordd once with %s beside its flags: it gets the store from another member, and keeps its own beside it", RebuildFlag)

@@ -31,7 +31,6 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -39,6 +38,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/wal"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Layout has the directories of a member.
@@ -108,15 +108,15 @@ func (l Layout) AdviseAccess(err error) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	dirs := "--data-dir " + l.Data
+	dirs, words := "--data-dir "+l.Data, input.ShellWord(l.Data)
 	if l.WAL != "" {
-		dirs += " and --wal-dir " + l.WAL
+		dirs, words = dirs+" and --wal-dir "+l.WAL, input.ShellWords(l.Data, l.WAL)
 	}
 	owner := strconv.Itoa(os.Geteuid())
 	if u, err := user.LookupId(owner); err == nil {
 		owner = u.Username
 	}
-	return fmt.Errorf("%w; all files in %s must belong to the user of coordd: run 'chown -R %s %s'", err, dirs, owner, strings.TrimSpace(l.Data+" "+l.WAL))
+	return fmt.Errorf("%w; all files in %s must belong to the user of coordd: run 'chown -R %s %s'", err, dirs, input.ShellWord(owner), words)
 }
 
 // Beginning is the position after which the log of every new cluster begins. All members

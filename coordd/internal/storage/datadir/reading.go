@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/etcdlog"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 var (
@@ -57,9 +58,9 @@ func (l Layout) RefuseEtcd() error {
 	if !found {
 		return nil
 	}
-	command := "coordctl convert " + l.Data
+	command := "coordctl convert " + input.ShellWord(l.Data)
 	if l.WAL != "" {
-		command += " --wal-dir " + l.WAL
+		command += " --wal-dir " + input.ShellWord(l.WAL)
 	}
 	return fmt.Errorf("%w, and nothing was changed in %s. To move to coordd, stop all members of the etcd cluster, run '%s' and follow its instructions", ErrEtcd, l.Data, command)
 }

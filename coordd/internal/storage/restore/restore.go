@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/backend"
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 var (
@@ -184,8 +185,8 @@ func checkEmpty(layout datadir.Layout) error {
 			switch path := filepath.Join(dir, e.Name()); {
 			case isUnused(e.Name()), e.IsDir() && path == layout.Restoring().Member():
 			case path == layout.Member():
-				return fmt.Errorf("%w: %s holds %s: give an empty or a new one. To replace its data, stop coordd and run: mv %s %s",
-					ErrNotEmpty, dir, e.Name(), path, filepath.Join(dir, "aside-$(date +%s)"))
+				return fmt.Errorf("%w: %s holds %s: give an empty or a new one. To replace its data, stop coordd and run: mv %s %s/aside-$(date +%%s)",
+					ErrNotEmpty, dir, e.Name(), input.ShellWord(path), input.ShellWord(filepath.Clean(dir)))
 			default:
 				return fmt.Errorf("%w: %s holds %s: give an empty or a new one, or move what is there away", ErrNotEmpty, dir, e.Name())
 			}

@@ -27,6 +27,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const callTimeout = time.Minute // of the calls to systemd in one step
@@ -143,7 +144,7 @@ func (d *Daemons) Check(ctx context.Context, now time.Time, others error) error 
 	case others != nil:
 		return others
 	case len(pending) > 0:
-		return fmt.Errorf("%s has yet to keep running after %s (journalctl -u %s)", pending[0], d.event(), shell.Word(pending[0]))
+		return fmt.Errorf("%s has yet to keep running after %s (journalctl -u %s)", pending[0], d.event(), input.ShellWord(pending[0]))
 	}
 
 	if len(verdict.Left) > 0 {
@@ -166,7 +167,7 @@ func (d *Daemons) explain(verdict daemons.Verdict, name string) string {
 	if slot := d.Slot(); slot != nil {
 		advice += "; to go on without it once, run: " + shell.Unlock(slot.Record.Group, d.Self.Name())
 	}
-	return fmt.Sprintf("%s %s (journalctl -u %s); %s", name, problem, shell.Word(name), advice)
+	return fmt.Sprintf("%s %s (journalctl -u %s); %s", name, problem, input.ShellWord(name), advice)
 }
 
 // event names what has happened to the machine since the list was recorded.

@@ -36,7 +36,7 @@ func (u *Updater) checkElected(ctx context.Context, since time.Time) error {
 
 		switch {
 		case unit != "":
-			failure = fmt.Errorf("%s has failed since the update (journalctl -u %[1]s)", unit)
+			failure = fmt.Errorf("%s has failed since the update (journalctl -u %s)", unit, input.ShellWord(unit))
 		case isCanary && s.State == standby.Leading && s.IsDown:
 			failure = fmt.Errorf("%s does not work here: %s", s.Name, s.Text)
 		default:

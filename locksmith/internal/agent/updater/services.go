@@ -9,6 +9,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // The daemons that ran before an update must run after it, or one without a health check could die on all machines.
@@ -205,7 +206,7 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 
 	// In the soak, a restart by hand or a habit of restarting is no failure.
 	if pending := verdict.Pending(); len(pending) > 0 && u.awaitsChecks() && !u.awaitsReboot() {
-		return fmt.Errorf("%s has yet to keep running after the update (journalctl -u %[1]s)", pending[0])
+		return fmt.Errorf("%s has yet to keep running after the update (journalctl -u %s)", pending[0], input.ShellWord(pending[0]))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // An updated machine is on trial until its rollout is over, which may take days. Until its soak ends, every daemon must run:
@@ -64,7 +65,7 @@ func (u *Updater) checkElectedAfterSoak(ctx context.Context, since, now time.Tim
 			unit = s.Name
 		}
 		if unit != "" {
-			return fmt.Errorf("%s has failed since the update (journalctl -u %[1]s)", unit)
+			return fmt.Errorf("%s has failed since the update (journalctl -u %s)", unit, input.ShellWord(unit))
 		}
 	}
 	return nil

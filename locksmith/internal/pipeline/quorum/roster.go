@@ -151,7 +151,7 @@ func (r *Roster) declare(ctx context.Context, members []string, machine string, 
 			if c.Machine == "" {
 				replaced = append(replaced, c)
 			} else if machine == "" {
-				return nil, fmt.Errorf("%s claims member %s; if that is wrong, run: locksmithctl members forget %s", cmp.Or(c.Hostname, c.Machine), m.Name, m.ID)
+				return nil, fmt.Errorf("%s claims member %s; if that is wrong, run: locksmithctl members forget %s", cmp.Or(c.Hostname, c.Machine), m.Name, input.ShellWord(m.ID))
 			}
 		}
 		c := r.claim(m, &slots.Record{ID: machine}, slots.ClaimOperator)

@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // The gate of an elected service has two commands. An ExecStartPre= checks the permit, and an ExecStopPost= of the main unit
@@ -30,7 +31,7 @@ func (a Auditor) Conflicts(ctx context.Context, s *unit.Set) (conflicts []string
 	switch {
 	case hasRecord && setting != "":
 		conflicts = append(conflicts, fmt.Sprintf("%s of %s also applies to the commands of the gate, because the generator "+
-			"has missed it. Repeat the setting in 'systemctl edit %[2]s'", setting, main.ID))
+			"has missed it. Repeat the setting in 'systemctl edit %s'", setting, main.ID, input.ShellWord(main.ID)))
 	case hasRecord || !a.IsGated(main) || !mayExitCleanly(main):
 	case setting != "":
 		conflicts = append(conflicts, fmt.Sprintf("each exit of %s counts as a failure, because of its %s. %s",

@@ -11,13 +11,14 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Hazards lists the parts of a set that could run on two machines. Each entry has a remedy.
 func (a Auditor) Hazards(ctx context.Context, s *unit.Set) (hazards []string) {
 	for _, part := range s.Shared {
 		hazards = append(hazards, fmt.Sprintf("%s can start on a standby, because another service uses it too. "+
-			"'systemctl cat %[1]s' names that service: make it PartOf=%s, or remove its dependency", part.ID, a.Name))
+			"'systemctl cat %s' names that service: make it PartOf=%s, or remove its dependency", part.ID, input.ShellWord(part.ID), a.Name))
 	}
 	for _, c := range a.Ungated(s) {
 		hazards = append(hazards, fmt.Sprintf("%s can start on a standby, because it has no gate. "+
@@ -25,7 +26,7 @@ func (a Auditor) Hazards(ctx context.Context, s *unit.Set) (hazards []string) {
 	}
 	for _, name := range a.unitsOnDemand(ctx, s) {
 		remedy := fmt.Sprintf("Give it a drop-in with PartOf=%s or, if all machines may have it, run 'systemctl add-wants multi-user.target %s'",
-			a.Name, strings.ReplaceAll(name, `\`, `\\`))
+			a.Name, input.ShellWord(name))
 		if strings.HasPrefix(name, "systemd-fsck@") {
 			remedy = "That can damage a disk that the leader has mounted. Set the last field in /etc/fstab to 0"
 		}
@@ -38,12 +39,12 @@ func (a Auditor) Hazards(ctx context.Context, s *unit.Set) (hazards []string) {
 	if len(own) > 0 {
 		hazards = append(hazards, fmt.Sprintf("processes of the service have escaped to a login session, where they outlive the lease. "+
 			"Use User= or setpriv instead of su, and Type=forking for a daemon. Then run 'systemctl stop %s' and restart the service",
-			strings.Join(own, " ")))
+			input.ShellWords(own...)))
 	}
 	if len(untraced) > 0 {
 		hazards = append(hazards, fmt.Sprintf("su has left a daemon in %s. If it belongs to this service, use User= instead of su, "+
-			"run 'systemctl stop %[1]s' and restart the service. Otherwise start it again with XDG_SESSION_DESKTOP=other in the environment of su",
-			untraced[0])) // each needs a decision of its own
+			"run 'systemctl stop %s' and restart the service. Otherwise start it again with XDG_SESSION_DESKTOP=other in the environment of su",
+			untraced[0], input.ShellWord(untraced[0]))) // each needs a decision of its own
 	}
 	if a.isUnstoppable(ctx, s) {
 		hazards = append(hazards, fmt.Sprintf("nothing stops what %s has started: it has no process and no stop command. "+

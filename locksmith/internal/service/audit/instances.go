@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // isPlaceholder reports whether a service does nothing itself.
@@ -43,5 +44,5 @@ func (a Auditor) Instances(s *unit.Set) []*systemd.Unit {
 // InstanceRemedy tells operators how to give the service an instance.
 func (a Auditor) InstanceRemedy() string {
 	return fmt.Sprintf("Stop any that runs without systemd, and run on each machine "+
-		"'systemctl add-wants %s %s@INSTANCE.service && systemctl start %[1]s'", a.Name, a.Short())
+		"'systemctl add-wants %s %s && systemctl start %[1]s'", input.ShellWord(a.Name), input.ShellWord(a.Short()+"@INSTANCE.service"))
 }

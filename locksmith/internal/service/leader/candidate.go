@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/retry"
 	"github.com/coordd/coordd/recipes/services"
 )
@@ -237,7 +238,7 @@ func (c *Candidate) quit() {
 		c.leaveReport(errStopping.Error())
 	case c.IsDisabled(ctx, unit.LeaderTemplate):
 		if err := c.withStore(ctx, func(s *store) error { return s.Retire(ctx) }); err != nil {
-			c.Report(fmt.Sprintf("the store may still have this candidate (%v); to remove it: locksmithctl service forget %s HOST", err, c.Name))
+			c.Report(fmt.Sprintf("the store may still have this candidate (%v); to remove it: locksmithctl service forget %s HOST", err, input.ShellWord(c.Name)))
 		}
 	}
 }

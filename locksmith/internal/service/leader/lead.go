@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/retry"
 	"github.com/coordd/coordd/recipes/services"
 )
@@ -283,7 +284,7 @@ func (l *leader) watch(ctx context.Context) error {
 // whyNothingRuns explains a service that is active without any of its daemons. For any other service, why is "".
 func (l *leader) whyNothingRuns(ctx context.Context, s *unit.Set) (why, remedy string) {
 	if stopped := stoppedVitalPart(s); stopped != nil {
-		return stopped.ID + " is stopped", "To start it, run there: systemctl start " + stopped.ID
+		return stopped.ID + " is stopped", "To start it, run there: systemctl start " + input.ShellWord(stopped.ID)
 	}
 	if len(l.auditor().Instances(s)) == 0 && l.auditor().StandsForInstances(ctx, s) {
 		return l.Unit.Name + " has no instance", l.auditor().InstanceRemedy()

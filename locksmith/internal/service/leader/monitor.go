@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 const (
@@ -62,7 +63,7 @@ func (m *monitor) judge(ctx context.Context, s *unit.Set, hasSucceeded bool, now
 		return unit.AsFailure(fmt.Errorf("%s is %s", part.ID, part))
 	case hasEnded && !isIdle:
 		return unit.AsFailure(fmt.Errorf("%s has ended, was stopped by hand, or did not start. To keep it stopped, run on the standbys "+
-			"and then on the leader: systemctl mask --now %s@%s", m.unit, unit.LeaderTemplate, strings.TrimSuffix(m.unit, ".service")))
+			"and then on the leader: systemctl mask --now %s", m.unit, input.ShellWord(unit.LeaderTemplate+"@"+strings.TrimSuffix(m.unit, ".service"))))
 	case m.crashes >= maxFailures:
 		return unit.AsFailure(fmt.Errorf("systemd has restarted %s %d times", m.unit, m.crashes))
 	case now.Sub(m.waitsSince) >= m.deadline:

@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/services"
 )
 
@@ -78,8 +79,8 @@ func (c *Candidate) auditor() audit.Auditor { return audit.Auditor{Unit: &c.Unit
 func (v *surveyor) audit(ctx context.Context, s *unit.Set) {
 	hazards := v.auditor().Hazards(ctx, s)
 	if v.IsDisabled(ctx, unit.LeaderTemplate) {
-		hazards = append(hazards, fmt.Sprintf("%s has no gate after the next boot. Run 'systemctl enable %s@%s'",
-			v.Unit.Name, unit.LeaderTemplate, v.Short()))
+		hazards = append(hazards, fmt.Sprintf("%s has no gate after the next boot. Run 'systemctl enable %s'",
+			v.Unit.Name, input.ShellWord(unit.LeaderTemplate+"@"+v.Short())))
 	}
 	lacksInstance := v.auditor().LacksInstance(ctx, s)
 	conflicts := v.auditor().Conflicts(ctx, s)

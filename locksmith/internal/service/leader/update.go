@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/services"
 )
 
@@ -144,7 +145,7 @@ func (c *Candidate) awaitStableLeader(ctx context.Context) (status standby.Statu
 		}
 		if time.Since(began) >= maxUnstable {
 			status.Needed = fmt.Sprintf("it may have the last version that works, and the service is not stable: %s. "+
-				"To try another machine, run: locksmithctl service move %s", line.Of(DescribeLeader(service), maxFailureBytes), c.Name)
+				"To try another machine, run: locksmithctl service move %s", line.Of(DescribeLeader(service), maxFailureBytes), input.ShellWord(c.Name))
 		}
 		return status.Needed != ""
 	})

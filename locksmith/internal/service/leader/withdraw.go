@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/services"
 )
 
@@ -116,7 +117,7 @@ func (c *Candidate) readStatus(ctx context.Context) (standby.Status, *services.S
 		status.Needed = "it cannot hand over: " + unclean.Error()
 	case status.State == standby.Leading && time.Now().Before(refusal.until):
 		status.Needed = fmt.Sprintf("its last handover has failed, so the next one waits until %s, or for 'locksmithctl service move %s': %s",
-			unit.ClockTime(refusal.until), c.Name, refusal.why)
+			unit.ClockTime(refusal.until), input.ShellWord(c.Name), refusal.why)
 	default:
 		status.Needed = lackOfStandby(c.Unit.Name, c.Name, others)
 	}
@@ -153,7 +154,7 @@ func lackOfStandby(unit, name string, others []services.Candidate) string {
 		return ""
 	}
 	return fmt.Sprintf("%s has no other ready candidate: %s. If a machine is gone for good, run: locksmithctl service forget %s HOST",
-		unit, describeAbsent(others), name)
+		unit, describeAbsent(others), input.ShellWord(name))
 }
 
 // isReady reports whether a drain may count on a candidate.

@@ -87,7 +87,7 @@ func (j *Job) runIfDue(ctx context.Context, hold *recipes.Hold, start recipes.Jo
 		j.servedUntil = due
 	}
 	run := "the run of " + unit.ClockTime(due)
-	name := input.ShellWord(j.Name)
+	name := input.ShellOperand(j.Name)
 	switch {
 	case errors.Is(err, recipes.ErrCancelled), errors.Is(interrupted, recipes.ErrCancelled):
 		j.ResetAllFailed(ctx)
@@ -133,7 +133,7 @@ func (j *Job) errUnstarted(ctx context.Context) error {
 	if j.IsShuttingDown(ctx) {
 		return fmt.Errorf("%w: %v", errNotRun, unit.ErrShutdown)
 	}
-	return fmt.Errorf("%w: %w; 'journalctl --unit %s' says why", errNotRun, recipes.ErrUnstarted, j.Unit.Name)
+	return fmt.Errorf("%w: %w; 'journalctl --unit %s' says why", errNotRun, recipes.ErrUnstarted, input.ShellWord(j.Unit.Name))
 }
 
 // runUnit returns when the service has run. If it has not come to its own end, there is no result, and it has no process left.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // ErrUnfit says that a unit cannot run under a holder as it is. Another try will not help.
@@ -58,7 +59,7 @@ func (u *Unit) CheckFit(ctx context.Context, template string) error {
 		return fmt.Errorf("%w %s: it has RefuseManualStart= or RefuseManualStop=. Set them to no in a drop-in", ErrUnfit, u.Name)
 	case !u.IsGated(&s):
 		return fmt.Errorf("%w %s: nothing keeps it from starting by itself, because a drop-in resets its conditions, or "+
-			"locksmith-generator has failed. See: systemctl cat %[2]s", ErrUnfit, u.Name)
+			"locksmith-generator has failed. See: systemctl cat %s", ErrUnfit, u.Name, input.ShellWord(u.Name))
 	}
 	return nil
 }

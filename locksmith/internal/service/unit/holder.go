@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // The names of the holders' units, without the @.
@@ -66,7 +67,7 @@ func (h *Holder) release(template string) {
 		h.Report(fmt.Sprintf("%s cannot start until you run 'systemctl daemon-reload': %v", h.Unit.Name, err))
 	}
 	if s, _ := h.Read(ctx); s.IsEnabled { // without an answer, there is no warning
-		h.Report(fmt.Sprintf("Warning: %s is enabled, so the next boot starts it beside any other machine. To prevent that: systemctl disable %[1]s", h.Unit.Name))
+		h.Report(fmt.Sprintf("Warning: %s is enabled, so the next boot starts it beside any other machine. To prevent that: systemctl disable %s", h.Unit.Name, input.ShellWord(h.Unit.Name)))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/systemd"
-	"github.com/coordd/coordd/locksmith/shell"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Explain says what is wrong with a failing daemon of a list, and what an operator can do.
@@ -25,15 +25,15 @@ func (m Machine) explain(ctx context.Context, list List, name string) string {
 	case isDisabled:
 		return m.explainDisabled(ctx, list, name)
 	case d.Before == Died && d.RestartedIn == "": // otherwise the new version has had its chance
-		return fmt.Sprintf("%s had failed before the update, or had exited, but a canary must run it (journalctl -u %[1]s); %s", name, advice)
+		return fmt.Sprintf("%s had failed before the update, or had exited, but a canary must run it (journalctl -u %s); %s", name, input.ShellWord(name), advice)
 	case d.IsStranded:
 		advice = "it stops with an elected service: give it PartOf=, or use Wants= and start it"
 	case d.Kind != Service:
 		advice = "start, mask or remove it"
 	case !d.IsElected && (d.Boot == NotAtBoot || (d.Boot == PulledIn && d.BootID != m.BootID)):
-		advice = "if it may stay down, retry after systemctl reset-failed " + name
+		advice = "if it may stay down, retry after systemctl reset-failed " + input.ShellWord(name)
 	}
-	return fmt.Sprintf("%s has failed since the update, or was stopped (journalctl -u %s); %s", name, shell.Word(name), advice)
+	return fmt.Sprintf("%s has failed since the update, or was stopped (journalctl -u %s); %s", name, input.ShellWord(name), advice)
 }
 
 // explainDisabled names all units that an operator must stop to go on without a disabled daemon: a socket would start it again.

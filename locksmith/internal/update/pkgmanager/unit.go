@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Systemd is a [systemd.Manager] or a simulation.
@@ -146,7 +147,7 @@ func (u Unit) Preparation(ctx context.Context) (Report, error) {
 	}
 	report, err := readJSON[Report](PrepareMailbox(u.Dir).reportFile())
 	if err != nil {
-		report = Report{Outcome: Failed, Error: fmt.Sprintf("%s has left no report: see journalctl -u %[1]s", u.Preparer())}
+		report = Report{Outcome: Failed, Error: fmt.Sprintf("%s has left no report: see journalctl -u %s", u.Preparer(), input.ShellWord(u.Preparer()))}
 	}
 	return report, nil
 }
