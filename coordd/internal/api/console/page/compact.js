@@ -43,6 +43,12 @@ async function revisionAt(time) {
   }
 }
 
+// explain reports a compaction that was overtaken by another one, which has erased at least as much.
+async function explain(error) {
+  if (!/compacted/.test(error.message)) throw error;
+  throw new Error(`The history has been compacted meanwhile, and now begins at revision ${count(await oldest(everything))}. Nothing more was erased.`);
+}
+
 const confirm = ({first, kept, last, written}) => ask({
   title: `Erase ${many(kept - first, "revision")}?`, action: "Compact", danger: true,
   text: [
@@ -51,7 +57,7 @@ const confirm = ({first, kept, last, written}) => ask({
       : `It keeps the last ${many(last - kept, "change")}. Earlier ones cannot be seen or undone afterwards.`,
     "Programs that watch from an earlier revision must read their keys again."],
   run: (_, {change}) => change({
-    send: () => call("v3/kv/compaction", {revision: kept, physical: true}),
+    send: () => call("v3/kv/compaction", {revision: kept, physical: true}).catch(explain),
     check: async () => await oldest(everything) >= kept,
     news: async () => `The history begins at revision ${count(await oldest(everything))}.`,
   }),

@@ -80,8 +80,13 @@ export function detail(at, address, signal, changed) {
   const deleteKey = (shown) => ask({
     title: `Delete the key ${name(key)}?`, text: "The slider still shows it afterwards, until the history is compacted.",
     action: "Delete", danger: true,
-    run: (_, {change}) => change({...removing(shown), news: "Deleted."}).then(written),
+    run: (_, {change}) => change({...removing(shown), news: describeDeletion}).then(written),
   });
+
+  async function describeDeletion(hasDeleted) {
+    if (await get(key)) return "The key was deleted, but it has been created again since.";
+    return hasDeleted ? "Deleted." : "The key had already been deleted.";
+  }
 
   const writeBack = async (seen) => await restore({key}, revision, seen, signal) && go(address({revision: 0}));
 

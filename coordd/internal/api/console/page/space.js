@@ -24,7 +24,7 @@ export function show(main, {place: prefix}) {
   const signal = begin(draw);
   const needs = readable(prefix, "space", signal);
   const used = load(() => Promise.all([usage({prefix, depth: 1}, signal), usage({prefix, limited: true}, signal)]), {needs});
-  const change = (folder) => () => setLimit(folder).then(used.reload);
+  const change = (folder) => () => setLimit(folder, used.value?.[1].folders ?? []).then(used.reload);
 
   function draw() {
     render(main,
@@ -69,16 +69,18 @@ function limits(limited, change) {
     el("td", {class: "actions"}, button("Change…", change(folder), "quiet")))))];
 }
 
-// limitOf reads the limit of a prefix from the store.
-const limitOf = async (prefix) => (await usage({prefix, limited: true})).folders.find((folder) => folder.prefix === prefix) ?? {maxKeys: 0, maxBytes: 0};
+const limitIn = (limited, prefix) => limited.find((folder) => folder.prefix === prefix) ?? {prefix, maxKeys: 0, maxBytes: 0};
 
-async function describeLimit(prefix) {
-  const {maxKeys, maxBytes} = await limitOf(prefix);
+// limitOf reads the limit of a prefix from the store.
+const limitOf = async (prefix) => limitIn((await usage({prefix, limited: true})).folders, prefix);
+
+function describeLimit({prefix, maxKeys, maxBytes}) {
   const limits = [maxKeys && many(maxKeys, "key"), maxBytes && `${size(maxBytes)} (${many(maxBytes, "byte")})`].filter(Boolean);
   return `${prefix ? `The keys that begin with ${name(prefix)}` : "All keys together"} have ${limits.length ? `a limit of ${limits.join(" and ")}` : "no limit"}.`;
 }
 
-const setLimit = ({prefix, maxKeys, maxBytes}) => ask({
+// setLimit asks for a limit. seen has the limits that the screen shows: it replaces no other without showing it first.
+const setLimit = ({prefix, maxKeys, maxBytes}, seen) => ask({
   title: "Limit a folder?", action: "Set the limit", danger: true,
   text: "Programs get an error for each write that would grow beyond the limit. Deletions and smaller values always pass. " +
     "0 removes a limit, and an empty field leaves it as it is.",
@@ -87,13 +89,22 @@ const setLimit = ({prefix, maxKeys, maxBytes}) => ask({
     keys: {label: "Most keys", placeholder: maxKeys && count(maxKeys), read: readCount},
     bytes: {label: "Largest size, such as 100 MiB", placeholder: maxBytes && size(maxBytes), read: readSize},
   },
-  run: ({prefix = "", keys, bytes}, {change}) => {
+  run: async ({prefix = "", keys, bytes}, {change}) => {
     if (!keys && !bytes) throw new Error("Give a number of keys, a size, or both.");
+
+    // The API has no condition for this write, so the page compares just before it.
+    const [expected, present] = [limitIn(seen, prefix), await limitOf(prefix)];
+    if (present.maxKeys !== expected.maxKeys || present.maxBytes !== expected.maxBytes) {
+      seen = [present, ...seen];
+      throw new Error(`Nothing was written, because the limit is not the one that you saw. ${describeLimit(present)} ` +
+        "To replace that, press Set the limit again.");
+    }
+
     const is = (wanted, now) => !wanted || Number(wanted) === now;
     return change({
       send: () => call("coord.v1/space/limit", {prefix: btoa(prefix), max_keys: keys, max_bytes: bytes}),
       check: () => limitOf(prefix).then(({maxKeys, maxBytes}) => is(keys, maxKeys) && is(bytes, maxBytes)),
-      news: () => describeLimit(prefix),
+      news: () => limitOf(prefix).then(describeLimit),
     });
   },
 });

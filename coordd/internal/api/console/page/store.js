@@ -189,8 +189,9 @@ export async function lease(id, signal) {
 
 const same = ({key, changed}) => ({key: btoa(key), target: "MOD", result: "EQUAL", mod_revision: changed});
 
-// commit writes a key, unless it has changed since it was seen. isDone reads whether the key is as the write leaves it.
-function commit(seen, operation, isDone) {
+// commit writes a key, unless it has changed since it was seen. isDone reads whether the key is as the write leaves it. Then send
+// does not fail, but returns false. check looks for the write after its answer was lost.
+function commit(seen, operation, isDone, check = isDone) {
   async function send() {
     const answer = await call("v3/kv/txn", {compare: [same(seen)], success: [operation]}).catch((error) => {
       if (/too large/.test(error.message)) {
@@ -200,8 +201,9 @@ function commit(seen, operation, isDone) {
     });
     // A browser repeats a request whose connection breaks, so the other change may be this one.
     if (!answer.succeeded && !await isDone()) throw new Error("Somebody else has changed this meanwhile. Nothing was written. Look at the new state first.");
+    return Boolean(answer.succeeded);
   }
-  return {send, check: isDone};
+  return {send, check};
 }
 
 // successor returns the change that followed a state of a key, if there is one. Others may have changed the key again since.
@@ -226,7 +228,9 @@ export function saving(key, value, seen, revision) {
 
 // removing returns the change that deletes a key, if it is still as it was seen.
 export function removing(seen) {
-  return commit(seen, {request_delete_range: {key: btoa(seen.key)}}, async () => (await get(seen.key))?.created !== seen.created);
+  const isAbsent = async () => !await get(seen.key);
+  const wasDeleted = async () => (await get(seen.key))?.created !== seen.created; // it may have been created again since
+  return commit(seen, {request_delete_range: {key: btoa(seen.key)}}, isAbsent, wasDeleted);
 }
 
 // mayChange reports whether the user may read and write a key. Its comparison never holds.
