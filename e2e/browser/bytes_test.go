@@ -142,6 +142,37 @@ func testImportOfGet(t *testing.T, member string, store *clientv3.Client) {
 	p.sees("The file has no values.")
 }
 
+// TestOddFiles imports files that are JSON, but not quite what Export or coordctl get writes.
+func TestOddFiles(t *testing.T) {
+	c := start(t, 1)
+	p := open(t, c.Members[0].ClientURL, "#/keys/")
+	for content, result := range map[string]string{
+		`{"header":{},"kvs":null}`: "The file has no keys",
+		`{"header":{},"kvs":[]}`: "The file has no keys",
+		`{"header":{}}`: "The file has no keys",
+		`{"keys":[]}`: "The file has no keys",
+		`{"header":{},"kvs":{}}`: `"kvs" in the file is not a list`,
+		`{"header":{},"kvs":"a"}`: `"kvs" in the file is not a list`,
+		`{"header":{},"kvs":[null]}`: `Entry 1 of the file needs "key" and "value" in base64`,
+		`{"header":{},"kvs":[{"key":"YQ==","value":"YQ=="},7]}`: "Entry 2",
+		`{"header":{},"kvs":[{"key":"app/ü","value":"YQ=="}]}`: "Entry 1",
+		`{"header":{},"kvs":[{"key":"YQ==","value":{}}]}`: "Entry 1",
+		`{"header":{},"kvs":[{"key":"YQ==","value":null}]}`: "without --keys-only",
+		`{"header":{},"kvs":[{"key":"YQ==","value":"YQ==","lease":"0"}]}`: "Import 1 key?",
+		`{"header":{},"keys":[{"key":"a","value":"a"}]}`: "Import 1 key?",
+		`{"keys":null}`: `no list "keys"`,
+		`{"keys":[[]]}`: "Entry 1",
+		`[]`: `no list "keys"`,
+		`"keys"`: `no list "keys"`,
+		"{}\n{}": "see its line 2",
+		strings.Repeat("[", 100_000): "see its line 1",
+	} {
+		p.chooseFile([]byte(content))
+		p.sees(result)
+		p.confirm("Cancel")
+	}
+}
+
 func testWindowsFiles(t *testing.T, member string, store *clientv3.Client) {
 	file := func(key string) string {
 		return "{\"keys\": [\r\n{\"key\": \"windows/" + key + "\", \"value\": \"Köln\"}\r\n]}\r\n"

@@ -44,7 +44,7 @@ async function readText(file) {
     reader.onloadend = resolve;
     reader.readAsText(file);
   });
-  if (reader.error) throw reader.error;
+  if (reader.error) throw new Error("The file cannot be read. If it was moved or changed after you chose it, choose it again.");
 
   // The reader replaces bad bytes with U+FFFD. That character is genuine only in valid UTF-8, as in an export of a value that has it.
   if (reader.result.includes("\ufffd") && !isUTF8(await file.arrayBuffer())) {
@@ -72,7 +72,7 @@ function parse(text) {
     const line = text.split("\n")[number - 1];
     throw new Error(`The file is not JSON: see its line ${number}. ${slips.find(([pattern]) => pattern.test(line))?.[1] ?? ""}`);
   }
-  const keys = file?.header ? keysOfGet(file) : file?.keys;
+  const keys = file?.keys ?? (file?.header && keysOfGet(file.kvs ?? []));
   if (!Array.isArray(keys)) throw new Error(`The file has no list "keys". Export a folder to see the format.`);
   const all = keys.map((entry, i) => {
     const [key, value] = [bytesOf(entry, "key"), bytesOf(entry, "value")];
@@ -84,10 +84,19 @@ function parse(text) {
   return all;
 }
 
-// keysOfGet reads the output of coordctl get -w json.
-function keysOfGet({kvs = []}) {
-  if (!kvs.some(({value}) => value)) throw new Error("The file has no values.");
-  return kvs.map(({key, value = "", lease}) => ({key_base64: key, value_base64: value, lease: Boolean(lease)}));
+// keysOfGet converts the list in the output of coordctl get -w json to that of an export.
+function keysOfGet(kvs) {
+  const advice = "Write the file again with coordctl get -w json";
+  if (!Array.isArray(kvs)) throw new Error(`"kvs" in the file is not a list. ${advice}.`);
+
+  const keys = kvs.map((kv, i) => {
+    const entry = {key_base64: kv?.key, value_base64: kv?.value ?? "", lease: Boolean(kv?.lease) && kv.lease !== "0"};
+    if (!bytesOf(entry, "key") || bytesOf(entry, "value") === null) throw new Error(`Entry ${i + 1} of the file needs "key" and "value" in base64. ${advice}.`);
+    return entry;
+  });
+
+  if (keys.length > 0 && !keys.some((entry) => entry.value_base64)) throw new Error(`The file has no values. ${advice}, without --keys-only.`);
+  return keys;
 }
 
 function bytesOf(entry, label) {
@@ -106,7 +115,7 @@ export const importFile = (done) => ask({
   run: async ({file}, {signal, progress}) => {
     if (file.size > largestFile) throw new Error("The file is larger than 256 MiB. Export and import smaller folders.");
     const all = parse(await readText(file));
-    if (all.length === 0) throw new Error("The file has no keys.");
+    if (all.length === 0) throw new Error("The file has no keys, so there is nothing to import.");
     const review = await compareFile(all, signal, progress);
     review().then(done);
   },
