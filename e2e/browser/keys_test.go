@@ -206,6 +206,49 @@ func testHistory(t *testing.T, member string, store *clientv3.Client) {
 	}
 }
 
+// TestSliderFollowsCompaction compacts the history while the page is open. No control may lead to a revision that is gone.
+func TestSliderFollowsCompaction(t *testing.T) {
+	c := start(t, 1)
+	store := connect(t, c)
+	erased := put(t, store, "a", "erased")
+	put(t, store, "a", "kept")
+	first := put(t, store, "b", "")
+	put(t, store, "b", "")
+
+	p := open(t, c.Members[0].ClientURL, "#/keys/?key=a")
+	p.sees("written 2 times")
+	_, err := store.Compact(harness.Context(t), first, clientv3.WithCompactPhysical())
+	testenv.Must(t, err)
+	p.await(`document.querySelector("[type=range]").min === $1`, fmt.Sprint(first))
+
+	p.press("Earlier change")
+	p.sees(fmt.Sprintf("the history before revision %d has been compacted", first))
+	p.await(`document.querySelectorAll(".changes a").length === 1 && document.querySelector(".changes a").hash.endsWith($1)`, fmt.Sprint("revision=", first))
+
+	p.visit(fmt.Sprintf("#/keys/?key=a&revision=%d", erased))
+	p.sees("This part of the history has been compacted.")
+	p.press("Later change")
+	p.await(`document.querySelector("pre.value")?.innerText === "kept"`)
+}
+
+// TestValuesBesideFolders checks that values get the room of the hidden columns: on a phone, and beside an open key.
+func TestValuesBesideFolders(t *testing.T) {
+	c := start(t, 1)
+	store := connect(t, c)
+	put(t, store, "app/db/host", "db1")
+	put(t, store, "app/url", "https://example.com/shop")
+
+	for screen, v := range map[string]view{"#/keys/app/": narrowView, "#/keys/app/?key=app/url": lightView} {
+		p := open(t, c.Members[0].ClientURL, screen)
+		p.look(v)
+		p.await(`document.querySelector(".preview bdi") && document.querySelector(".keys meter")`)
+		if share := eval[float64](p, `document.querySelector(".preview").offsetWidth / document.querySelector(".keys").offsetWidth`); share < 0.6 {
+			t.Errorf("%s, %s: values have %.0f %% of the list's width, want 60 %% or more", screen, v.name, 100*share)
+		}
+		p.photograph("folders-" + v.name)
+	}
+}
+
 // testRestore writes an old state of one key back, but not over a change that the user has not seen.
 func testRestore(t *testing.T, member string, store *clientv3.Client) {
 	then := put(t, store, "undo/a", "good")

@@ -11,12 +11,17 @@ import {empty, load, redraw} from "./state.js";
 import {before, changes, newestRevision, next, oldest, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
 
-let first = 0; // the oldest revision that can be read; 0 until the page has asked for it
+let first = 1; // the oldest revision that can be read, as far as the page has seen
 const dates = new Map(); // by revision, as text; empty while the page asks
 let moving; // the timer of a slider that is dragged
 
 // scope is what the history is about: the chosen key, or all keys that begin with the prefix.
 const scope = ({prefix, key}) => key ? {key} : within(prefix);
+
+export const oldestRevision = () => first;
+
+// followCompactions keeps oldestRevision current while this address is shown.
+export const followCompactions = (at, signal) => load(async () => first = await oldest(scope(at), signal, first));
 
 // slider chooses a revision. Its arrows go to the changes of what is shown.
 export function slider(at, address, signal) {
@@ -26,9 +31,10 @@ export function slider(at, address, signal) {
   const move = (revision) => go(address({revision: revision >= last ? 0 : revision}));
   const step = (find) => async () => {
     try {
-      const found = await find(scope(at), shown, signal);
-      if (found) move(found);
-      else say(find === next ? "This is the newest state." : "There is no earlier state.");
+      const found = shown < first ? first : await find(scope(at), shown, signal);
+      if (found >= first) move(found);
+      else if (find === next) say("This is the newest state.");
+      else say(first > 1 ? `There is no earlier state: the history before revision ${count(first)} has been compacted.` : "There is no earlier state.");
     } catch (error) {
       if (!signal.aborted) say(error.message);
     }
@@ -37,10 +43,6 @@ export function slider(at, address, signal) {
     clearTimeout(moving);
     moving = setTimeout(move, 60, Number(value));
   };
-  if (!first) {
-    first = 1;
-    oldest(scope(at), signal).then((found) => first = found, () => first = 0);
-  }
   if (at.revision && !dates.has(shown)) {
     dates.set(shown, "");
     timeOf(shown, signal).then((millis) => {

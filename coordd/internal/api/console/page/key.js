@@ -4,6 +4,7 @@ import {label, name} from "./bytes.js";
 import {ask, say, unsay} from "./dialog.js";
 import {button, el} from "./dom.js";
 import {count, duration, exactly, many} from "./format.js";
+import {oldestRevision} from "./history.js";
 import {write} from "./outcome.js";
 import {restore} from "./restore.js";
 import {go} from "./route.js";
@@ -34,13 +35,14 @@ export function detail(at, address, signal, changed) {
 
   const past = load(async (old) => {
     let all = await history(key, 0, signal);
-    if (old?.pages === pages && old.changes[0]?.revision === all.changes[0]?.revision && pages > 1) return old;
+    const first = oldestRevision();
+    if (old?.pages === pages && old.first === first && old.changes[0]?.revision === all.changes[0]?.revision && pages > 1) return old;
     for (let n = 1; n < pages && all.more; n++) {
       const {changes, more} = await history(key, all.changes.at(-1).revision, signal);
       all = {changes: [...all.changes, ...changes], more};
     }
-    return {...all, pages};
-  });
+    return {...all, pages, first};
+  }, {versionOf: (version) => `${version} ${oldestRevision()}`});
 
   function written() {
     for (const piece of [state, past]) piece.reload();
@@ -120,10 +122,11 @@ export function detail(at, address, signal, changed) {
       pages++;
       past.reload();
     };
+    const stateAfter = (change) => Math.max(change.revision, oldestRevision()); // a compaction keeps the last change before it
     return el("section", {class: "changes"}, el("h3", {}, "History"), past.view(({changes, more}) => [
       changes.length === 0 ? el("p", {class: "note"}, "No change is known.") : el("table", {}, el("tbody", {}, changes.map((change) =>
-        el("tr", {class: change.revision === revision && "chosen"},
-          el("td", {}, el("a", {href: address({revision: change.revision})}, change.time ? exactly(change.time) : `Revision ${count(change.revision)}`)),
+        el("tr", {class: stateAfter(change) === revision && "chosen"},
+          el("td", {}, el("a", {href: address({revision: stateAfter(change)})}, change.time ? exactly(change.time) : `Revision ${count(change.revision)}`)),
           el("td", {}, el("bdi", {}, label(change.user ?? ""))),
           el("td", {}, change.expired ? "deleted: its lease expired" : change.deleted ? "deleted" : change.version === "1" ? "created" : "changed"))))),
       more && button("Earlier changes", earlier, "more"),

@@ -54,6 +54,7 @@ export function show(main, {place: prefix, options}) {
     });
   }
 
+  history.followCompactions(at, signal);
   followChanges();
   draw();
 }
@@ -148,9 +149,10 @@ function folderRow({folder}, page, {prefix}, address) {
   const all = page.sizes.get(prefix);
   return el("tr", {},
     el("th", {scope: "row"}, el("a", {class: "folder", href: address({prefix: folder, key: ""})}, el("bdi", {}, name(folder.slice(prefix.length), 100)))),
-    el("td", {class: "note", colspan: 3}, taken && [many(taken.keys, "key"), `, ${size(taken.bytes)}`,
+    el("td", {class: "note"}, taken && [many(taken.keys, "key"), `, ${size(taken.bytes)}`,
       taken.history > 0 && [" and ", term("history", `${size(taken.history)} of history`)],
-      el("meter", {min: 0, max: all.bytes + all.history, value: taken.bytes + taken.history, "aria-label": "Share of what is shown here"})]));
+      el("meter", {min: 0, max: all.bytes + all.history, value: taken.bytes + taken.history, "aria-label": "Share of what is shown here"})]),
+    el("td", {class: "wide"}), el("td", {class: "wide"})); // with a colspan, these columns would take room even where they are hidden
 }
 
 function keyRow({key, changed, lease}, page, at, address) {

@@ -129,11 +129,11 @@ export async function* events(where, revision, filters, signal) {
   }
 }
 
-// oldest returns the first revision that can be read. Earlier ones have been compacted.
-export async function oldest({key}, signal) {
+// oldest returns the first revision that can be read. Earlier ones have been compacted. known is an earlier result.
+export async function oldest({key}, signal, known = 1) {
   try {
-    await range({key, revision: 1, count_only: true}, signal);
-    return 1;
+    await range({key, revision: known, count_only: true}, signal);
+    return known;
   } catch (error) {
     if (!/compacted/.test(error.message)) throw error;
   }
