@@ -130,6 +130,7 @@ func testEdit(t *testing.T, member string, store *clientv3.Client) {
 	p.press("New key…")
 	p.fill("key", "edit/new")
 	p.press("Continue")
+	p.confirm("Discard")
 	p.fill("value", `{"a":1}`)
 	p.press("Review the change")
 	p.press("Save")

@@ -137,6 +137,8 @@ func TestOutage(t *testing.T) {
 	p.photograph("unknown")
 
 	p.visit("#/cluster/")
+	p.sees("is still being saved")
+	p.confirm("Discard")
 	p.sees("its data may be out of date")
 	p.press("Save a snapshot…")
 	p.press("Save")

@@ -4,6 +4,7 @@ import {authenticate, forgetLogin, onSignIn, signOut, user} from "./api.js";
 import {label, typedLabel} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, el, render} from "./dom.js";
+import {followAddress, mayLeave} from "./draft.js";
 import {followHealth} from "./health.js";
 import {badge, overallBadge, problemsOn} from "./problems.js";
 import {current, go, link} from "./route.js";
@@ -52,7 +53,7 @@ function navigation() {
 
 function frame() {
   navigation();
-  render(document.getElementById("account"), user() && [el("span", {}, label(user())), button("Sign out", leave, "quiet")],
+  render(document.getElementById("account"), user() && [el("span", {}, label(user())), button("Sign out", async () => await mayLeave() && leave(), "quiet")],
     button("Shortcuts", listShortcuts, "quiet wide"));
 }
 
@@ -143,6 +144,6 @@ onJudged(navigation);
 followHealth();
 explainTerms();
 useShortcuts();
-addEventListener("hashchange", show);
+followAddress(show);
 show();
 checkMember();

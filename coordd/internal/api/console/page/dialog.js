@@ -8,7 +8,7 @@ const typingMillis = 300; // after the last key, a field says what it has unders
 const newsMillis = 3000; // a question waits so long for the state after its change
 
 // ask shows a question. It returns true once run has succeeded, and false if the user gives up. If run fails, the question
-// stays and shows why. Without an action, there is only something to read.
+// stays and shows why. Without an action, there is only something to read. back names the button that gives up.
 //
 // The fields are inputs by name: {label, type, value, required, read}, or {label, options}. For read, see fields.js.
 // run gets their values, and these tools:
@@ -16,16 +16,16 @@ const newsMillis = 3000; // a question waits so long for the state after its cha
 //   signal    ends with the question
 //   progress  shows a text
 //   change    makes a change: {send, check, news}. See write in outcome.js, and tell
-export function ask({title, text = [], fields = {}, action, danger, run, open = true}) {
+export function ask({title, text = [], fields = {}, action, back = action ? "Cancel" : "Close", danger, run, open = true}) {
   const inputs = Object.entries(fields).map(([name, field]) => input(name, field));
   const progress = el("p", {role: "status"});
   const problem = el("p", {class: "problem", role: "alert"});
   const go = action && el("button", {class: danger ? "danger" : "primary"}, action);
-  const cancel = open && button(action ? "Cancel" : "Close", () => box.close());
+  const cancel = open && button(back, () => box.close());
   const form = el("form", {method: "dialog"},
-    el("h2", {id: "question"}, title), [text].flat().map((part) => part && typeof part === "string" ? el("p", {}, part) : part),
+    el("h2", {}, title), [text].flat().map((part) => part && typeof part === "string" ? el("p", {}, part) : part),
     inputs.map(({element}) => element), progress, problem, el("div", {class: "actions"}, cancel, go));
-  const box = el("dialog", {"aria-labelledby": "question"}, form);
+  const box = el("dialog", {"aria-label": title}, form);
   const ended = new AbortController();
   const warn = (why) => {
     render(problem, why);
@@ -44,6 +44,9 @@ export function ask({title, text = [], fields = {}, action, danger, run, open = 
       return answer;
     },
   };
+  const hasDraft = () => open && inputs.some(({isEdited}) => isEdited());
+  guardUnload(hasDraft, ended.signal);
+  guardEscape(box, open, hasDraft, ended.signal);
   document.body.append(box);
   box.showModal();
   const focused = document.activeElement;
@@ -66,9 +69,6 @@ export function ask({title, text = [], fields = {}, action, danger, run, open = 
         go.disabled = false;
       }
     };
-    box.oncancel = (event) => {
-      if (!open) event.preventDefault();
-    };
     box.onclose = () => {
       box.remove();
       ended.abort();
@@ -77,8 +77,32 @@ export function ask({title, text = [], fields = {}, action, danger, run, open = 
   });
 }
 
-// input returns the element of a field, and a function that returns its name and value. If a field with read is empty, its
-// value is undefined.
+// confirmDiscard asks whether typed text may be lost. text says which.
+export const confirmDiscard = (text) => ask({title: "Discard what you have typed?", text, action: "Discard", back: "Keep editing", danger: true, run() {}});
+
+// guardUnload lets the browser ask before it reloads or closes the page while hasDraft returns true, until the signal ends.
+export function guardUnload(hasDraft, signal) {
+  addEventListener("beforeunload", (event) => {
+    if (hasDraft()) event.preventDefault();
+  }, {signal});
+}
+
+// guardEscape keeps Escape from closing a question that must be answered, and asks before it closes one with typed text.
+function guardEscape(box, mayClose, hasDraft, signal) {
+  box.oncancel = async (event) => {
+    if (mayClose && !hasDraft()) return;
+    event.preventDefault();
+    if (mayClose && await confirmDiscard("Nothing in this form is kept if you close it.")) box.close();
+  };
+
+  // Browsers let a page refuse only the first of several cancel events in a row, so the key must not get that far.
+  document.addEventListener("keydown", (event) => {
+    if (event.key === "Escape" && [...document.querySelectorAll("dialog[open]")].at(-1) === box) box.oncancel(event);
+  }, {signal});
+}
+
+// input returns the element of a field, a function that returns its name and value, and one that reports whether the user has
+// typed into it. If a field with read is empty, its value is undefined.
 function input(name, {label, options, read, ...attributes}) {
   const control = options ? el("select", {name, ...attributes}, options.map((option) => el("option", {value: option}, option)))
     : el("input", {name, autocomplete: "off", spellcheck: "false", ...attributes});
@@ -99,7 +123,8 @@ function input(name, {label, options, read, ...attributes}) {
     typing = setTimeout(() => understand().catch(() => {}), typingMillis); // the field shows the error
   });
   const entry = async () => [name, read ? await understand() : control.files?.[0] ?? control.value];
-  return {element: el("label", {}, label, control, echo), entry};
+  const isEdited = () => !options && !control.files && control.value !== "" && control.value !== control.defaultValue;
+  return {element: el("label", {}, label, control, echo), entry, isEdited};
 }
 
 export const remarksOf = ({notes = [], warnings = []} = {}) => [...notes, ...warnings.map((text) => `Warning: ${text}.`)];

@@ -40,6 +40,7 @@ function present(children) {
 
 // render gives an element these children. What is there already stays, so the focus, the
 // selection and the scroll position do too. Elements with different data-key are never the same.
+// A field with a data-key keeps what the user has typed into it.
 export function render(parent, ...children) {
   const next = document.createDocumentFragment();
   next.append(...present(children));
@@ -78,5 +79,6 @@ function update(old, next) {
   }
   for (const handler of handlers) old[handler] = next[handler];
   updateChildren(old, next);
-  if (next.hasAttribute("value") && old.value !== next.value && old !== document.activeElement) old.value = next.value;
+  const belongsToUser = old === document.activeElement || old.hasAttribute("data-key");
+  if (next.hasAttribute("value") && old.value !== next.value && !belongsToUser) old.value = next.value;
 }

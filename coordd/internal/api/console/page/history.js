@@ -84,7 +84,7 @@ export function differences(at, address, signal, needs) {
   function view() {
     const head = el("form", {class: "bar", onsubmit: compare},
       el("span", {}, "Compared with"),
-      el("input", {name: "other", class: "short", value: at.other || "", placeholder: "now", "aria-label": "Other revision"}),
+      el("input", {name: "other", class: "short", "data-key": at.other, value: at.other || "", placeholder: "now", "aria-label": "Other revision"}),
       el("button", {}, "Compare"),
       !at.other && (differing.problem || differing.value?.keys.length > 0) && // also if there are too many to list
         button("Restore all…", () => writeBack(differing.problem ? 0 : differing.value.to), "danger"));

@@ -3,6 +3,7 @@
 import {label, name} from "./bytes.js";
 import {ask, say, unsay} from "./dialog.js";
 import {button, el} from "./dom.js";
+import {guardDraft, mayLeave} from "./draft.js";
 import {count, duration, exactly, many} from "./format.js";
 import {oldestRevision} from "./history.js";
 import {write} from "./outcome.js";
@@ -17,14 +18,14 @@ import {editable, flow, panel, parse, valueDifference, wrongLine} from "./value.
 export function detail(at, address, signal, changed) {
   const {key, revision} = at;
   let valueState = {};
-  let editing; // what editable returns, and {seen, revision, review, busy, problem}
+  let editing; // what editable returns, and {initialText, seen, revision, review, busy, problem}
   let pages = 1; // of the history
 
   // shown is the key as it is, or was at the revision. Then other is the key now, or at the revision to compare with.
   const state = load(async (old) => {
     const shown = await get(key, revision, signal);
     const later = revision ? await range({key, revision: at.other}, signal) : undefined;
-    if (at.edit && !old) edit(shown);
+    if (at.edit && !old && !editing) edit(shown);
     return {shown, other: later?.keys[0], seen: later?.revision};
   }, {needs: () => toRead(key, false)});
 
@@ -50,14 +51,24 @@ export function detail(at, address, signal, changed) {
   }
 
   function edit(seen) {
-    editing = {...editable(seen?.value ?? ""), seen, revision: newestRevision()};
+    const value = editable(seen?.value ?? "");
+    editing = {...value, initialText: value.text, seen, revision: newestRevision()};
+    redraw();
+    focusEditor();
   }
+
+  guardDraft(() => {
+    if (!editing || editing.text === editing.initialText) return "";
+    return editing.busy ? `The key ${name(key)} is still being saved. If that fails, your text is lost.` : `The new value of ${name(key)} is not saved.`;
+  }, signal);
 
   const leave = () => {
     editing = null;
     if (at.edit && !signal.aborted) go(address({edit: ""}));
     redraw();
   };
+
+  const cancel = async () => await mayLeave() && leave();
 
   async function save() {
     const own = editing;
@@ -96,14 +107,12 @@ export function detail(at, address, signal, changed) {
     return el("section", {class: "panel", "data-key": key, "aria-label": "Chosen key"},
       el("div", {class: "title"}, el("h2", {class: "key"}, el("bdi", {}, name(key, 2000))),
         el("a", {class: "close", href: address({key: ""}), "aria-label": "Close this key"}, "×")),
-      state.view(({shown, other}) => editing ? editor(editing, shown, leave, save) : [content(shown, other), changes()]));
+      editing ? editor(editing, state.value ? state.value.shown : editing.seen, cancel, save) // also while the key cannot be read
+        : state.view(({shown, other}) => [content(shown, other), changes()]));
   }
 
   function content(shown, other) {
-    const change = () => {
-      edit(shown);
-      redraw();
-    };
+    const change = () => edit(shown);
     if (!shown && !revision) return [empty("There is no such key now. If there was one, its history below shows it."), button("Create it", change)];
     return [
       shown ? facts(shown) : empty("There was no such key at this revision."),
@@ -158,11 +167,12 @@ export function detail(at, address, signal, changed) {
 }
 
 // editor changes the text of editing, and shows the difference before it calls save.
-function editor(editing, present, leave, save) {
+function editor(editing, present, cancel, save) {
   const {text, view, seen} = editing;
   const review = (on) => () => {
     Object.assign(editing, {review: on, problem: null});
     redraw();
+    if (!on) focusEditor();
   };
   const oninput = ({target}) => {
     editing.text = target.value;
@@ -176,7 +186,7 @@ function editor(editing, present, leave, save) {
       el("label", {}, view === "Hex" ? "New value, two hexadecimal digits for each byte" : editing.isLine ? "New value. It is saved in one line, as it was" : "New value",
         el("textarea", {name: "value", ...flow(text), "data-key": "edit", rows: 14, spellcheck: "false", value: text, oninput}, text)),
       el("p", {class: "problem", role: "status"}, wrong && [wrong, button("Go to it", () => select(line), "quiet")]),
-      el("div", {class: "actions"}, button("Cancel", leave), button("Review the change", review(true), "primary")),
+      el("div", {class: "actions"}, button("Cancel", cancel), button("Review the change", review(true), "primary")),
     ];
   }
   const value = parse(editing);
@@ -188,6 +198,14 @@ function editor(editing, present, leave, save) {
     el("fieldset", {class: "actions", disabled: editing.busy}, button("Back", review(false)),
       value !== null && button(wrong ? "Save anyway" : "Save", save, wrong ? "danger" : "primary")),
   ];
+}
+
+// focusEditor puts the cursor at the end of the editor's first line. Without the focus, letters would be shortcuts.
+function focusEditor() {
+  const field = document.querySelector("textarea");
+  const end = field.value.search(/\n|$/);
+  field.setSelectionRange(end, end);
+  field.focus();
 }
 
 // select marks a line of the editor.

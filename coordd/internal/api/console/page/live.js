@@ -71,7 +71,7 @@ export function show(main, {place: prefix}) {
       el("h1", {}, title),
       el("p", {class: "lead"}, "Every change of a key, as it happens."),
       el("form", {class: "bar", onsubmit: search},
-        el("input", {class: "grow", type: "search", name: "prefix", value: name(prefix, Infinity), placeholder: "Keys that begin with…",
+        el("input", {class: "grow", type: "search", name: "prefix", "data-key": prefix, value: name(prefix, Infinity), placeholder: "Keys that begin with…",
           "aria-label": "Keys that begin with", autocomplete: "off", spellcheck: "false"}),
         el("button", {}, "Watch"),
         button(paused ? "Resume" : "Pause", pause, "primary"),
