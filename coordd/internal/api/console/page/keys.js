@@ -9,6 +9,7 @@ import {exportFolder, importFile} from "./files.js";
 import {count, many, size} from "./format.js";
 import * as history from "./history.js";
 import {detail} from "./key.js";
+import {deletePrefix} from "./prefix.js";
 import {go, link} from "./route.js";
 import {begin, empty, followChanges, load, redraw, toRead} from "./state.js";
 import {folders, list, previews, range, scan, usage, within} from "./store.js";
@@ -29,10 +30,12 @@ export function show(main, {place: prefix, options}) {
   const keys = (at.find ? search : at.differ ? history.differences : listing)(at, address, signal, readable(prefix, "keys", signal), stays);
   const changed = () => keys.reload?.();
   const one = at.key && detail(at, address, signal, changed);
+  const showsPrefix = prefix !== "" && !at.revision && !at.find; // not the whole store, the past, or only the hits of a search
 
   function draw() {
     render(main,
       el("div", {class: "title"}, el("h1", {}, title), el("div", {class: "actions"},
+        showsPrefix && button("Delete these keys…", () => deletePrefix(prefix, signal).then(changed), "danger"),
         button("Export…", () => exportFolder(at)), button("Import…", () => importFile(changed)), button("New key…", create))),
       el("p", {class: "lead"}, "The data that programs keep in this cluster. A “/” in a name makes a folder."),
       el("div", {class: "bar"}, crumbs(prefix, address),

@@ -233,6 +233,25 @@ export function removing(seen) {
   return commit(seen, {request_delete_range: {key: btoa(seen.key)}}, isAbsent, wasDeleted);
 }
 
+// removingAll returns the change that deletes a range in one transaction, unless one of its keys was created or changed after a
+// revision. Its answer is {succeeded, deleted}. After a lost answer, the number is not known.
+export function removingAll(where, revision) {
+  async function send() {
+    const {succeeded, responses} = await call("v3/kv/txn", {
+      compare: [encoded({...where, target: "MOD", result: "LESS", mod_revision: revision + 1})],
+      success: [{request_delete_range: encoded(where)}],
+    });
+    return {succeeded, deleted: Number(responses?.[0].response_delete_range.deleted ?? 0)};
+  }
+
+  async function check() {
+    const survivors = await range({...where, max_create_revision: revision, limit: 1, keys_only: true});
+    return survivors.keys.length === 0 && {succeeded: true};
+  }
+
+  return {send, check};
+}
+
 // mayChange reports whether the user may read and write a key. Its comparison never holds.
 export function mayChange(key) {
   return call("v3/kv/txn", {compare: [same({key, changed: -1})], success: [{request_put: {key: btoa(key)}}]}).then(() => true, ({code}) => code !== 7);

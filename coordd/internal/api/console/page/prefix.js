@@ -1,0 +1,106 @@
+// Deleting all keys that begin with a prefix. The user confirms a count, and no key is deleted that was not counted.
+
+import {name} from "./bytes.js";
+import {ask, say} from "./dialog.js";
+import {el} from "./dom.js";
+import {count, many} from "./format.js";
+import {range, removingAll, within} from "./store.js";
+
+const listedKeys = 100;
+
+/**
+ * The keys with a prefix at one revision. keys has only the first ones.
+ * @typedef {{keys: {key: string}[], count: number, revision: number, isWholeStore: boolean}} Counted
+ */
+
+/**
+ * Counts the keys, and deletes them if the user agrees. If they change meanwhile, it counts and asks again.
+ * @param {string} prefix not empty
+ * @param {AbortSignal} signal of the screen
+ */
+export async function deletePrefix(prefix, signal) {
+  try {
+    for (let isRecount = false; ; isRecount = true) {
+      const counted = await countKeys(prefix, signal);
+      if (counted.count === 0) return say(`No key begins with ${name(prefix)} now, so there is nothing to delete.`);
+
+      const hasChanged = await confirmAndDelete(prefix, counted, isRecount);
+      if (!hasChanged) return;
+    }
+  } catch (error) {
+    if (!signal.aborted) say(`Nothing was deleted, because the keys cannot be counted: ${/** @type {Error} */ (error).message}`);
+  }
+}
+
+/**
+ * @param {string} prefix
+ * @param {AbortSignal} signal
+ * @returns {Promise<Counted>}
+ */
+async function countKeys(prefix, signal) {
+  const found = await range({...within(prefix), limit: listedKeys, keys_only: true}, signal);
+
+  // A prefix such as "/" can cover everything. Not every user may count the whole store.
+  const all = await range({...within(""), revision: found.revision, count_only: true}, signal).catch((error) => {
+    if (error.code !== 7) throw error;
+  });
+  return {...found, isWholeStore: all?.count === found.count};
+}
+
+/**
+ * Returns true if the user has agreed, but nothing was deleted because the keys have changed since they were counted.
+ * @param {string} prefix
+ * @param {Counted} counted
+ * @param {boolean} isRecount
+ */
+async function confirmAndDelete(prefix, counted, isRecount) {
+  const where = within(prefix);
+  let hasChanged = false;
+
+  /**
+   * @param {{number: string}} fields
+   * @param {{signal: AbortSignal, change: (change: object) => Promise<{succeeded?: boolean, deleted?: number}>}} tools
+   */
+  async function run({number}, {signal, change}) {
+    if (number.replace(/[,\s]/g, "") !== String(counted.count)) throw new Error(`Type ${count(counted.count)} to delete these keys.`);
+
+    // The transaction notices keys that were created or changed. It cannot notice those that are gone.
+    hasChanged = (await range({...where, count_only: true}, signal)).count !== counted.count;
+    if (hasChanged) return;
+
+    const {succeeded, deleted = counted.count} = await change(removingAll(where, counted.revision));
+    hasChanged = !succeeded;
+    if (succeeded) say(describeDeletion(deleted, counted.count));
+  }
+
+  await ask({
+    title: `Delete ${many(counted.count, "key that begins", "keys that begin")} with ${name(prefix)}?`, action: "Delete", danger: true,
+    text: describeKeys(counted, isRecount),
+    fields: {number: {label: "To confirm, type the number of keys", inputmode: "numeric", required: true, autofocus: true}},
+    run,
+  });
+  return hasChanged;
+}
+
+/**
+ * @param {Counted} counted
+ * @param {boolean} isRecount
+ */
+const describeKeys = ({keys, count: all, isWholeStore}, isRecount) => [
+  isRecount && el("p", {class: "summary warn", role: "alert"}, "Somebody has changed these keys meanwhile, so nothing was deleted. This is the new count. ",
+    "If they change all the time, stop the program that writes them, or use ", el("code", {}, "coordctl del --prefix"), "."),
+  isWholeStore && el("p", {class: "summary bad"}, "This deletes every key in the store."),
+  el("pre", {class: "value", tabindex: 0, "aria-label": "Keys to delete"},
+    keys.map(({key}) => `${name(key)}\n`), all > keys.length && `and ${count(all - keys.length)} more`),
+  "The slider still shows them afterwards, until the history is compacted. " +
+    "Keys that have a lease or belong to locks or reboots are deleted too, and Restore does not bring those back.",
+];
+
+/**
+ * @param {number} deleted
+ * @param {number} counted
+ */
+function describeDeletion(deleted, counted) {
+  const gone = deleted < counted ? ` ${many(counted - deleted, "key was", "keys were")} already gone.` : "";
+  return `Deleted ${many(deleted, "key")}.${gone}`;
+}
