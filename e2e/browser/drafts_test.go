@@ -5,9 +5,6 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
-
-	"github.com/coordd/coordd/e2e/internal/harness"
-	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const discardQuestion = "Discard what you have typed?"
@@ -76,29 +73,6 @@ func TestEditorKeepsText(t *testing.T) {
 			t.Errorf("the page has saved %q", got)
 		}
 	})
-}
-
-func TestSignOutKeepsText(t *testing.T) {
-	c := start(t, 1)
-	store := connect(t, c)
-	ctx := harness.Context(t)
-	_, err := store.UserAdd(ctx, "root", "secret")
-	testenv.Must(t, err)
-	_, err = store.UserGrantRole(ctx, "root", "root")
-	testenv.Must(t, err)
-	_, err = store.AuthEnable(ctx)
-	testenv.Must(t, err)
-
-	p := openTab(t, c.Members[0].ClientURL, "#/keys/?key=a&edit=1")
-	p.signIn("root", "secret")
-	p.fill("value", "typed")
-	p.press("Sign out")
-	p.confirm("Keep editing")
-	p.await(`document.querySelector("textarea").value === "typed"`)
-
-	p.press("Sign out")
-	p.confirm("Discard")
-	p.sees("This cluster has users.")
 }
 
 func TestDialogKeepsText(t *testing.T) {

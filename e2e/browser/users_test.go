@@ -64,6 +64,7 @@ func TestUsers(t *testing.T) {
 	other.sees("This cluster has users.")
 
 	p.press("Sign out")
+	p.confirm("Discard") // the value that anna could not save
 	p.sees("This cluster has users.")
 	p.signIn("root", "secret of root")
 	p.visit("#/keys/b/?key=b/secret")

@@ -16,7 +16,7 @@ const newsMillis = 3000; // a question waits so long for the state after its cha
 //   signal    ends with the question
 //   progress  shows a text
 //   change    makes a change: {send, check, news}. See write in outcome.js, and tell
-export function ask({title, text = [], fields = {}, action, back = action ? "Cancel" : "Close", danger, run, open = true}) {
+export function ask({title, text = /** @type {unknown} */ ([]), fields = {}, action, back = action ? "Cancel" : "Close", danger, run, open = true}) {
   const inputs = Object.entries(fields).map(([name, field]) => input(name, field));
   const progress = el("p", {role: "status"});
   const problem = el("p", {class: "problem", role: "alert"});
@@ -90,14 +90,15 @@ export function guardUnload(hasDraft, signal) {
 // guardEscape keeps Escape from closing a question that must be answered, and asks before it closes one with typed text.
 function guardEscape(box, mayClose, hasDraft, signal) {
   box.oncancel = async (event) => {
-    if (mayClose && !hasDraft()) return;
     event.preventDefault();
-    if (mayClose && await confirmDiscard("Nothing in this form is kept if you close it.")) box.close();
+    if (!mayClose || !event.cancelable) return;
+    if (!hasDraft() || await confirmDiscard("Nothing in this form is kept if you close it.")) box.close();
   };
 
-  // Browsers let a page refuse only the first of several cancel events in a row, so the key must not get that far.
+  // Left to the browser, a second Escape could not be refused, and would close the dialog below this one too.
   document.addEventListener("keydown", (event) => {
-    if (event.key === "Escape" && [...document.querySelectorAll("dialog[open]")].at(-1) === box) box.oncancel(event);
+    const isOnTop = [...document.querySelectorAll("dialog[open]")].at(-1) === box;
+    if (event.key === "Escape" && !event.isComposing && isOnTop) box.oncancel(event);
   }, {signal});
 }
 
