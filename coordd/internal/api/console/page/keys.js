@@ -35,7 +35,7 @@ export function show(main, {place: prefix, options}) {
   function draw() {
     render(main,
       el("div", {class: "title"}, el("h1", {}, title), el("div", {class: "actions"},
-        showsPrefix && button("Delete these keys…", () => deletePrefix(prefix, signal).then(changed), "danger"),
+        showsPrefix && button("Delete these keys…", () => deletePrefix(prefix).then(changed), "danger"),
         button("Export…", () => exportFolder(at)), button("Import…", () => importFile(changed)), button("New key…", create))),
       el("p", {class: "lead"}, "The data that programs keep in this cluster. A “/” in a name makes a folder."),
       el("div", {class: "bar"}, crumbs(prefix, address),

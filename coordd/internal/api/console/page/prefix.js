@@ -16,32 +16,30 @@ const listedKeys = 100;
 /**
  * Counts the keys, and deletes them if the user agrees. If they change meanwhile, it counts and asks again.
  * @param {string} prefix not empty
- * @param {AbortSignal} signal of the screen
  */
-export async function deletePrefix(prefix, signal) {
+export async function deletePrefix(prefix) {
   try {
     for (let isRecount = false; ; isRecount = true) {
-      const counted = await countKeys(prefix, signal);
+      const counted = await countKeys(prefix);
       if (counted.count === 0) return say(`No key begins with ${name(prefix)} now, so there is nothing to delete.`);
 
       const hasChanged = await confirmAndDelete(prefix, counted, isRecount);
       if (!hasChanged) return;
     }
   } catch (error) {
-    if (!signal.aborted) say(`Nothing was deleted, because the keys cannot be counted: ${/** @type {Error} */ (error).message}`);
+    say(`Nothing was deleted, because the keys cannot be counted: ${/** @type {Error} */ (error).message}`);
   }
 }
 
 /**
  * @param {string} prefix
- * @param {AbortSignal} signal
  * @returns {Promise<Counted>}
  */
-async function countKeys(prefix, signal) {
-  const found = await range({...within(prefix), limit: listedKeys, keys_only: true}, signal);
+async function countKeys(prefix) {
+  const found = await range({...within(prefix), limit: listedKeys, keys_only: true});
 
   // A prefix such as "/" can cover everything. Not every user may count the whole store.
-  const all = await range({...within(""), revision: found.revision, count_only: true}, signal).catch((error) => {
+  const all = await range({...within(""), revision: found.revision, count_only: true}).catch((error) => {
     if (error.code !== 7) throw error;
   });
   return {...found, isWholeStore: all?.count === found.count};
@@ -76,7 +74,7 @@ async function confirmAndDelete(prefix, counted, isRecount) {
   await ask({
     title: `Delete ${many(counted.count, "key that begins", "keys that begin")} with ${name(prefix)}?`, action: "Delete", danger: true,
     text: describeKeys(counted, isRecount),
-    fields: {number: {label: "To confirm, type the number of keys", inputmode: "numeric", required: true, autofocus: true}},
+    fields: {number: {label: "To confirm, type the number of keys", inputmode: "numeric", required: true}},
     run,
   });
   return hasChanged;
