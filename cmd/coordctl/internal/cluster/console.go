@@ -130,6 +130,9 @@ func (f *forwarder) handler() http.Handler {
 			http.Error(w, "only the console itself may use this port, at a loopback address", http.StatusForbidden)
 			return
 		}
+
+		// Otherwise the first part of an answer closes the request's body. If the proxy still reads that, it cuts the stream.
+		_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/1 supports it
 		proxy.ServeHTTP(w, r)
 	})
 }
