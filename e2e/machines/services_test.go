@@ -95,6 +95,7 @@ func TestServiceAndTimerRunOnce(t *testing.T) {
 	s.runTimer()
 	s.skipTime()
 	s.cleanUpAfterACrash()
+	s.refuseADroppedSetting()
 	s.rebootAll()
 	s.checkOneWriter("scheduler")
 	s.checkOneWriter("report")
@@ -290,6 +291,16 @@ func (s *services) cleanUpAfterACrash() {
 		s.sh(s.a, "systemctl disable --now lock-leader@"+name)
 	}
 	s.sh(s.a, "rm /etc/"+guard+"; systemctl daemon-reload")
+}
+
+// refuseADroppedSetting checks that a service does not run under its default name when systemd has skipped the line with its own.
+func (s *services) refuseADroppedSetting() {
+	s.a.WriteFile("/etc/systemd/system/named.service", "[Service]\nExecStart=/bin/sleep infinity\n")
+	s.a.WriteFile("/etc/locksmith/services/named.env", "LOCKSMITHCTL_SECRET_FILE="+secretFile+"\nexport LOCKSMITHCTL_NAME=other\n")
+	s.sh(s.a, "systemctl start --no-block lock-leader@named")
+	s.await(s.a, "journalctl -u lock-leader@named | grep 'named.env:2: systemd ignores this line'")
+	s.sh(s.a, "! systemctl is-active named")
+	s.sh(s.a, "systemctl stop lock-leader@named; systemctl reset-failed; rm /etc/locksmith/services/named.env")
 }
 
 // rebootAll runs a restart and a rollout, with a health check for the service that only the leader runs.
