@@ -34,7 +34,7 @@ func holdCommand(f *pflag.FlagSet) command {
 		Short: "Keep one machine from rebooting for some time",
 		Long: `hold gives a machine no slot until --for has passed, or until 'unhold': not for a reboot, a restart,
 'lock' or 'reboot'. Other machines pass it, but later stages wait for it. An agent that holds a slot and has
-not yet asked logind undrains its machine and releases the slot. A second hold replaces the first.
+not yet asked logind undrains its machine and releases the slot. A second hold replaces the first, with a warning.
 The hold is part of the group's policy: a machine that moves to another group needs a hold there.
 
 Without a machine, hold lists the holds of the group.`,

@@ -3,6 +3,9 @@ package main
 import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 func pauseCommand(f *pflag.FlagSet) command {
@@ -15,7 +18,9 @@ func pauseCommand(f *pflag.FlagSet) command {
 		Short: "Stop the reboots of a group, or of all, until resume",
 		Long: `pause stops granting slots, also for restarts on the group's machines. An agent that holds a slot and
 has not yet asked logind undrains its machine and releases the slot. All waiting machines show the reason.
-Other holders continue, and so do other groups unless you give --cluster; pause names both.`,
+Other holders continue, and so do other groups unless you give --cluster; pause names both.
+
+If there is a pause already, pause warns of it and keeps its reason after yours. One resume ends both.`,
 		Example: `  locksmithctl pause --reason 'the new kernel does not boot'
   locksmithctl pause --cluster --reason 'network maintenance'`,
 		Doing: "pausing",
@@ -56,6 +61,7 @@ plan.`,
 				return result{}, err
 			}
 
+			r.noteOthersPause(was.Pause)
 			r.remark(was.Remarks)
 			what := r.scopeName()
 			if !was.HasEffect() {
@@ -66,6 +72,13 @@ plan.`,
 			}
 			return r.did(was, "Would resume", "Resumed", what+"."), nil
 		},
+	}
+}
+
+// noteOthersPause says who began the pause that a command ends, unless its own user did. pause may be nil.
+func (r request) noteOthersPause(pause *slots.Pause) {
+	if pause != nil && pause.By != r.actions().By {
+		r.note(line.Printable("It was paused " + pause.Origin()))
 	}
 }
 

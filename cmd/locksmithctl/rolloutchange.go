@@ -18,7 +18,9 @@ func rolloutPauseCommand(f *pflag.FlagSet) command {
 		Short: "Let no further machine of a rollout begin",
 		Long: `pause stops a rollout until 'rollout resume'. A machine that drains undoes that; one that is down comes back.
 The machines of a reboot rollout do not reboot for their own updates either. If the rollout expires meanwhile, that
-lasts until 'rollout cancel'. pause names what reboots anyway. To stop all reboots of a group, use 'locksmithctl pause'.`,
+lasts until 'rollout cancel'. pause names what reboots anyway. To stop all reboots of a group, use 'locksmithctl pause'.
+
+If the rollout is paused already, pause warns of it and keeps that reason after yours. One resume ends both.`,
 		Example: `  locksmithctl rollout pause --reason 'the error rate is rising'`,
 		Doing:   "pausing the rollout",
 		Args:    cobra.MaximumNArgs(1),
@@ -55,10 +57,14 @@ var rolloutResumeCommand = command{
 			return say(record, notPaused, record.ID, input.ShellWord(record.Group)), nil
 		}
 
-		resumed, err := r.actions().ResumeRollout(r.Ctx, record.ID)
+		actions := r.actions()
+		actions.Seen.Since = &record.Paused.At
+		resumed, err := actions.ResumeRollout(r.Ctx, record.ID)
 		if err != nil {
 			return result{}, err
 		}
+
+		r.noteOthersPause(record.Pause())
 		return r.did(resumed, "Would resume", "Resumed", rolloutName(record)+"."), nil
 	},
 }

@@ -20,6 +20,7 @@ type Actions struct {
 	Reports *report.Reader
 	Group   *slots.Group // the actions on rollouts do not use it
 	By      string       // who acts, for the history
+	Seen    Seen         // what they based the action on
 }
 
 // Remarks accompany the result of an action. An action does not fail if the store withholds the facts for a remark.

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
@@ -23,16 +24,26 @@ func (a *Actions) Hold(ctx context.Context, name string, length time.Duration, r
 		return nil, err
 	}
 	hold := slots.MachineHold{ID: m.ID, Hostname: m.Hostname, By: a.By, Reason: reason, Since: now, Until: now.Add(length)}
-	if err := a.Group.PutOnHold(ctx, hold); err != nil {
+	var earlier *slots.MachineHold
+	err = a.Group.PutOnHold(ctx, hold, func(current slots.Terms) error {
+		earlier = current.Schedule.HoldOf(hold.ID, now)
+		return a.Seen.checkHoldToReplace(earlier, &hold)
+	})
+	if err != nil {
 		return nil, err
 	}
+
 	result := &Held{MachineHold: hold}
+	if earlier != nil && earlier.ID == hold.ID { // a hold of another ID may cover this machine too, and stays
+		result.Warnings = []string{"this replaces an earlier hold: the machine was " + earlier.String()}
+	}
+
 	fleet, err := a.Group.Snapshot(ctx) // the machine may have got a slot just before the hold
 	if err != nil {
-		result.Warnings = []string{"cannot tell whether it holds a slot: " + err.Error()}
+		result.Warnings = append(result.Warnings, "cannot tell whether it holds a slot: "+err.Error())
 		return result, nil
 	}
-	result.Warnings = holdWarnings(fleet, a.Group.Name(), &hold)
+	result.Warnings = append(result.Warnings, holdWarnings(fleet, a.Group.Name(), &hold)...)
 	return result, nil
 }
 
@@ -64,8 +75,13 @@ func holdWarnings(s *slots.Snapshot, group string, h *slots.MachineHold) (warnin
 func (a *Actions) Unhold(ctx context.Context, name string) (*slots.MachineHold, error) {
 	now := time.Now().UTC()
 	m, err := plan.FindHeld(ctx, a.Group, name, now)
+	if errors.Is(err, slots.ErrNotOnHold) && a.Seen.Since != nil {
+		return nil, a.Seen.checkHoldToEnd(nil)
+	}
 	if err != nil {
 		return nil, err
 	}
-	return a.Group.Unhold(ctx, m.ID, a.By, now)
+	return a.Group.Unhold(ctx, m.ID, a.By, now, func(current slots.Terms) error {
+		return a.Seen.checkHoldToEnd(current.Schedule.HoldOf(m.ID, now))
+	})
 }

@@ -18,14 +18,30 @@ type Paused struct {
 // Pause stops the grants of the group, or of the cluster. It reads the fleet only afterwards, so as not to delay the pause.
 func (a *Actions) Pause(ctx context.Context, cluster bool, reason string) (*Paused, error) {
 	pause := slots.Pause{By: a.By, Reason: reason, Since: time.Now().UTC()}
-	if err := a.scope(cluster).Pause(ctx, pause); err != nil {
+	var earlier *slots.Pause
+	err := a.scope(cluster).Pause(ctx, pause, func(current slots.Terms) error {
+		earlier = current.Standing.Pause
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
+
 	group := a.Group.Name()
 	if cluster {
 		group = ""
 	}
-	return &Paused{Pause: pause, Caveats: a.Reports.PauseCaveats(ctx, group)}, nil
+	result := &Paused{Pause: pause.Join(earlier), Caveats: a.Reports.PauseCaveats(ctx, group)}
+	result.Warnings = append(joinWarnings(earlier), result.Warnings...)
+	return result, nil
+}
+
+// joinWarnings tells an operator that their pause has joined an earlier one, which may be nil.
+func joinWarnings(earlier *slots.Pause) []string {
+	if earlier == nil {
+		return nil
+	}
+	return []string{"it was already paused " + earlier.Origin() + ". That reason is kept, and one resume ends both pauses"}
 }
 
 // Resumed is the standing of a group or of the cluster before a resume.
@@ -43,12 +59,22 @@ func (a *Actions) Resume(ctx context.Context, cluster bool) (*Resumed, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	result := &Resumed{Standing: terms.Standing}
-	if result.HasEffect() {
-		if err := a.scope(cluster).Resume(ctx, a.By, time.Now()); err != nil {
+	since := a.Seen.Since
+	if since == nil && result.Pause != nil {
+		since = &result.Pause.Since // the result must name the pause that ends
+	}
+
+	if result.HasEffect() || since != nil {
+		err := a.scope(cluster).Resume(ctx, a.By, time.Now(), func(current slots.Terms) error {
+			return checkSamePause(since, current.Standing.Pause)
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	if after, err := plan.Read(ctx, a.Group); err == nil {
 		result.Notes = after.PausedUnitNotes()
 		if pause := after.Cluster.Standing.Pause; pause != nil && !cluster {

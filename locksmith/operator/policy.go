@@ -55,6 +55,13 @@ func (a *Actions) ChangePolicy(ctx context.Context, cluster bool, change func(*s
 	return result, nil
 }
 
+// SetMax is [slots.Group.SetMax].
+func (a *Actions) SetMax(ctx context.Context, n int) (old int, err error) {
+	return a.Group.SetMax(ctx, n, func(current slots.Terms) error {
+		return a.Seen.checkMax(current.Policy.MaxOr(slots.DefaultMax), n)
+	})
+}
+
 // deadHolderWarnings warns of a policy that frees the slot of a dead machine, but lets the others wait for it all the same.
 func deadHolderWarnings(p *slots.Policy) []string {
 	if p.DeadAfterSeconds == 0 || p.ForgetAfterSeconds > 0 || !p.CountsMissing() {

@@ -25,16 +25,36 @@ type Stopped struct {
 
 // PauseRollout is [rollout.Store.Pause], and tells what the pause does not stop.
 func (a *Actions) PauseRollout(ctx context.Context, id, reason string) (*Stopped, error) {
-	r, err := a.Reports.Store().Pause(ctx, id, a.decision(reason))
+	d := a.decision(reason)
+	var earlier *slots.Pause
+	r, err := a.Reports.Store().Pause(ctx, id, d, func(current *rollout.Rollout) error {
+		isOwn := current.Paused != nil && current.Paused.At.Equal(d.At) // from a commit whose answer was lost
+		if !isOwn {
+			earlier = current.Pause()
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	return a.stopped(ctx, r), nil
+
+	result := a.stopped(ctx, r)
+	result.Warnings = append(joinWarnings(earlier), result.Warnings...)
+	return result, nil
 }
 
-// ResumeRollout is [rollout.Store.Resume].
+// ResumeRollout is [rollout.Store.Resume]. It ends only the pause that the operator saw, or else the first one that it finds.
 func (a *Actions) ResumeRollout(ctx context.Context, id string) (*rollout.Rollout, error) {
-	return a.Reports.Store().Resume(ctx, id, time.Now())
+	since := a.Seen.Since
+	return a.Reports.Store().Resume(ctx, id, time.Now(), func(current *rollout.Rollout) error {
+		if current.Paused == nil { // perhaps by a commit whose answer was lost
+			return nil
+		}
+		if since == nil {
+			since = &current.Paused.At
+		}
+		return checkSamePause(since, current.Pause())
+	})
 }
 
 // CancelRollout is [rollout.Store.Cancel], and tells what the cancel does not stop.
@@ -118,6 +138,9 @@ func (a *Actions) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 	if err != nil {
 		return nil, err
 	}
+	if err := a.Seen.checkAttempt(machines); err != nil {
+		return nil, err
+	}
 	c := changeOf(r, machines)
 	if now := time.Now(); v.Ended(now) != "" {
 		c.Warnings = []string{"the rollout is over, so the machines try again only in the next update. To start one now, run: " +
@@ -145,6 +168,9 @@ func (a *Actions) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 	}
 	machines, err := v.Named(names...)
 	if err != nil {
+		return nil, err
+	}
+	if err := a.Seen.checkAttempt(machines); err != nil {
 		return nil, err
 	}
 	c := changeOf(r, machines)

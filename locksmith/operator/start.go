@@ -46,6 +46,7 @@ func (a *Actions) StartRollout(ctx context.Context, q rollout.Request) (*report.
 	if err != nil {
 		return nil, err
 	}
+	r.Selection = v.Selection()
 	r.Caveats = a.Reports.RolloutCaveats(ctx, v, fleet, now)
 	r.Warnings = append(r.Warnings, startWarnings(v, fleet)...)
 	r.Warnings = append(r.Warnings, a.electedWarnings(ctx, v, fleet)...)

@@ -7,6 +7,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -58,35 +59,58 @@ func (s *Store) Cancel(ctx context.Context, id string, d Decision) (*Rollout, er
 	})
 }
 
-// Pause keeps further machines from acting until Resume. It replaces an earlier pause. The rollout expires nevertheless:
-// see [Rollout.AwaitsCancel].
-func (s *Store) Pause(ctx context.Context, id string, d Decision) (*Rollout, error) {
+// Check sees the record to which a change is about to be applied, as a [slots.Check] sees the terms of a group.
+type Check func(*Rollout) error
+
+// Pause returns the pause of the rollout in the form that groups have, or nil.
+func (r *Rollout) Pause() *slots.Pause {
+	if r.Paused == nil {
+		return nil
+	}
+	return &slots.Pause{By: r.Paused.By, Reason: r.Paused.Reason, Since: r.Paused.At}
+}
+
+// Pause keeps further machines from acting until Resume. If there is a pause already, the two become one: see [slots.Pause.Join].
+// The rollout expires nevertheless: see [Rollout.AwaitsCancel].
+func (s *Store) Pause(ctx context.Context, id string, d Decision, checks ...Check) (*Rollout, error) {
 	if err := d.check(); err != nil {
 		return nil, err
 	}
 	return s.change(coordv1.WithReserve(ctx), id, func(r *Rollout) error {
-		err := r.checkActive(d.At)
-		r.Paused, r.PauseLasts = &d, r.Unit == ""
-		return err
-	})
+		if err := r.checkActive(d.At); err != nil {
+			return err
+		}
+
+		joined := slots.Pause{By: d.By, Reason: d.Reason}.Join(r.Pause())
+		r.Paused = &Decision{By: d.By, Reason: joined.Reason, At: d.At}
+		r.PauseLasts = r.Unit == ""
+		return nil
+	}, checks...)
 }
 
 // Resume ends a pause, if there is one.
-func (s *Store) Resume(ctx context.Context, id string, now time.Time) (*Rollout, error) {
+func (s *Store) Resume(ctx context.Context, id string, now time.Time, checks ...Check) (*Rollout, error) {
 	return s.change(ctx, id, func(r *Rollout) error {
 		err := r.checkNotEnded(now)
 		r.Paused, r.PauseLasts = nil, false
 		return err
-	})
+	}, checks...)
 }
 
 // change applies edit to the current record, and returns the result. It may call edit several times.
-func (s *Store) change(ctx context.Context, id string, edit func(*Rollout) error) (*Rollout, error) {
+func (s *Store) change(ctx context.Context, id string, edit func(*Rollout) error, checks ...Check) (*Rollout, error) {
 	for {
 		r, err := s.Find(ctx, id)
 		if err != nil {
 			return nil, err
 		}
+
+		for _, check := range checks {
+			if err := check(r); err != nil {
+				return nil, err
+			}
+		}
+
 		before := encode(r)
 		if err := edit(r); err != nil {
 			return nil, err

@@ -44,6 +44,8 @@ type Request struct {
 
 	// UnlessFailed refuses an update while a machine of the group has failed in its last one, and no operator has answered that.
 	UnlessFailed bool
+	// Selection refuses the rollout unless it has the same machines as the view with this [View.Selection]. "": any.
+	Selection string
 }
 
 // Check returns what is wrong with the request, as an [ErrInvalid], or nil. It does not need the store.

@@ -3,6 +3,7 @@ package rollout
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/hex"
 	"slices"
 	"strings"
@@ -34,7 +35,7 @@ func isID(id string) bool { return id != "" && strings.Trim(id, "0123456789abcde
 
 // Start selects machines from the fleet, and stores a rollout for them. The view names those that refuse it. Start returns
 // [ErrConflict] if one of them has yet to do the same for another rollout, which has begun or begins at the same time,
-// and for [Request.UnlessFailed].
+// and for [Request.UnlessFailed] and [Request.Selection].
 func (s *Store) Start(ctx context.Context, q Request, fleet *slots.Snapshot, now time.Time) (*View, error) {
 	if err := q.Check(now); err != nil {
 		return nil, err
@@ -43,6 +44,10 @@ func (s *Store) Start(ctx context.Context, q Request, fleet *slots.Snapshot, now
 	if err != nil {
 		return nil, err
 	}
+	if q.Selection != "" && q.Selection != v.Selection() {
+		return nil, errorf(ErrConflict, "the machines that match have changed since the preview, so no rollout was started: preview it again")
+	}
+
 	v.ID = newID()
 	others, err := s.admit(ctx, &q, v, now)
 	if err != nil {
@@ -59,6 +64,18 @@ func (s *Store) Start(ctx context.Context, q Request, fleet *slots.Snapshot, now
 		return nil, s.abandon(ctx, v.ID, err)
 	}
 	return v, nil
+}
+
+// Selection returns a digest of the machines that take part in the rollout.
+func (v *View) Selection() string {
+	var paths []string
+	for i := range v.Targets {
+		paths = append(paths, v.Targets[i].path())
+	}
+	slices.Sort(paths)
+
+	sum := sha256.Sum256([]byte(strings.Join(paths, " ")))
+	return hex.EncodeToString(sum[:16])
 }
 
 // admit checks a new rollout against the others of its group, and returns those.

@@ -91,6 +91,25 @@ func (t *operation) readTerms() (Terms, error) {
 	return *seen.terms(t.group), nil
 }
 
+// Check sees the terms to which a change is about to be applied, and can refuse the change with an error. The change is
+// committed only if these terms are still current. Otherwise the check is called again, with the newer ones.
+type Check func(Terms) error
+
+// readCheckedTerms is readTerms that fails if a check does.
+func (t *operation) readCheckedTerms(checks []Check) (Terms, error) {
+	terms, err := t.readTerms()
+	if err != nil {
+		return Terms{}, err
+	}
+
+	for _, check := range checks {
+		if err := check(terms); err != nil {
+			return Terms{}, err
+		}
+	}
+	return terms, nil
+}
+
 // Terms reads the policy and the standing, linearizably. Both may be zero values.
 func (s *Scope) Terms(ctx context.Context) (Terms, error) {
 	return s.begin(ctx, "read policy").readTerms()
@@ -99,17 +118,17 @@ func (s *Scope) Terms(ctx context.Context) (Terms, error) {
 // ChangePolicy applies change to the current policy, stores the result and
 // returns both. It may call change several times. It returns [ErrPolicy] or
 // [ErrMax] if the result is invalid.
-func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy)) (old, changed Policy, err error) {
-	was, is, err := s.ChangeTerms(ctx, func(p *Policy, _ *Schedule) { change(p) })
+func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy), checks ...Check) (old, changed Policy, err error) {
+	was, is, err := s.ChangeTerms(ctx, func(p *Policy, _ *Schedule) { change(p) }, checks...)
 	return was.Policy, is.Policy, err
 }
 
 // ChangeTerms is ChangePolicy that changes the schedule too, in the same transaction. change must replace the lists of the
 // schedule, and not write to them.
-func (s *Scope) ChangeTerms(ctx context.Context, change func(*Policy, *Schedule)) (old, changed Terms, err error) {
+func (s *Scope) ChangeTerms(ctx context.Context, change func(*Policy, *Schedule), checks ...Check) (old, changed Terms, err error) {
 	t := s.begin(ctx, "set policy")
 	err = t.change(func() ([]clientv3.Op, error) {
-		was, err := t.readTerms()
+		was, err := t.readCheckedTerms(checks)
 		if err != nil {
 			return nil, err
 		}
@@ -135,16 +154,16 @@ func (s *Scope) ChangeTerms(ctx context.Context, change func(*Policy, *Schedule)
 	return old, changed, err
 }
 
-// Pause stops grants until Resume. It replaces an earlier pause.
-func (s *Scope) Pause(ctx context.Context, p Pause) error {
+// Pause stops grants until Resume. If there is a pause already, the two become one: see [Pause.Join].
+func (s *Scope) Pause(ctx context.Context, p Pause, checks ...Check) error {
 	return s.changeStanding(ctx, "pause", stopWrite, Event{Time: p.Since, Kind: Paused, By: p.By, Reason: p.Reason},
-		func(st *Standing) { st.Pause = &p })
+		func(st *Standing) { st.Pause = new(p.Join(st.Pause)) }, checks...)
 }
 
 // Resume ends a pause and resets the count of failed returns.
-func (s *Scope) Resume(ctx context.Context, by string, now time.Time) error {
+func (s *Scope) Resume(ctx context.Context, by string, now time.Time, checks ...Check) error {
 	return s.changeStanding(ctx, "resume", startWrite, Event{Time: now, Kind: Resumed, By: by},
-		func(st *Standing) { st.Pause, st.Failures = nil, 0 })
+		func(st *Standing) { st.Pause, st.Failures = nil, 0 }, checks...)
 }
 
 // ReturnWithoutSlot records that a machine is back and healthy whose slot somebody else has
@@ -154,7 +173,7 @@ func (g *Group) ReturnWithoutSlot(ctx context.Context, r Record, now time.Time) 
 	return g.changeStanding(ctx, "return", stopWrite, event, func(st *Standing) { *st = st.returnLate(r.Stage, now) })
 }
 
-func (s *Scope) changeStanding(ctx context.Context, what string, p writeClass, event Event, change func(*Standing)) error {
+func (s *Scope) changeStanding(ctx context.Context, what string, p writeClass, event Event, change func(*Standing), checks ...Check) error {
 	t, note := s.begin(ctx, what), s.putEvent(event)
 	t.class = p
 	return t.change(func() ([]clientv3.Op, error) {
@@ -163,7 +182,7 @@ func (s *Scope) changeStanding(ctx context.Context, what string, p writeClass, e
 				return nil, err
 			}
 		}
-		was, err := t.readTerms()
+		was, err := t.readCheckedTerms(checks)
 		if err != nil {
 			return nil, err
 		}
@@ -314,8 +333,8 @@ func (g *Group) State(ctx context.Context) (*State, error) {
 // SetMax sets how many slots the group has, from 0 to MaxSlots, and returns the old limit.
 // With 0 no machine can reboot. Holders above a lower limit keep their slots. SetMax returns
 // [ErrMax] if n is out of range.
-func (g *Group) SetMax(ctx context.Context, n int) (old int, err error) {
-	was, _, err := g.ChangePolicy(ctx, func(p *Policy) { p.Max = &n })
+func (g *Group) SetMax(ctx context.Context, n int, checks ...Check) (old int, err error) {
+	was, _, err := g.ChangePolicy(ctx, func(p *Policy) { p.Max = &n }, checks...)
 	if err != nil {
 		return 0, fmt.Errorf("slots: set limit to %d: %w", n, err)
 	}

@@ -70,7 +70,7 @@ func (s Schedule) without(id string, now time.Time) Schedule {
 
 // PutOnHold stores a hold, which replaces an earlier one of that machine. An agent that has a slot gives it up, unless it has asked
 // for the reboot: see [Slot.Paused]. PutOnHold returns [ErrName] or [ErrPolicy] if the hold is invalid, or the group has too many.
-func (g *Group) PutOnHold(ctx context.Context, h MachineHold) error {
+func (g *Group) PutOnHold(ctx context.Context, h MachineHold, checks ...Check) error {
 	if err := h.check(); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (g *Group) PutOnHold(ctx context.Context, h MachineHold) error {
 	event := Event{Time: h.Since, Kind: PutOnHold, ID: h.ID, Hostname: h.Hostname, By: h.By, Reason: why}
 	t := g.begin(ctx, "put "+h.Name()+" on hold")
 	t.class = stopWrite
-	return t.changeHolds(&event, func(s Schedule) (Schedule, error) {
+	return t.changeHolds(&event, checks, func(s Schedule) (Schedule, error) {
 		s = s.without(h.ID, h.Since)
 		s.Holds = append(s.Holds, h)
 		return s, nil
@@ -86,9 +86,9 @@ func (g *Group) PutOnHold(ctx context.Context, h MachineHold) error {
 }
 
 // Unhold ends the hold of a machine, and returns it. It returns [ErrNotOnHold] if there is none.
-func (g *Group) Unhold(ctx context.Context, id, by string, now time.Time) (ended *MachineHold, err error) {
+func (g *Group) Unhold(ctx context.Context, id, by string, now time.Time, checks ...Check) (ended *MachineHold, err error) {
 	event := Event{Time: now, Kind: Unheld, ID: id, By: by}
-	err = g.begin(ctx, "end the hold of "+id).changeHolds(&event, func(s Schedule) (Schedule, error) {
+	err = g.begin(ctx, "end the hold of "+id).changeHolds(&event, checks, func(s Schedule) (Schedule, error) {
 		if ended = s.HoldOf(id, now); ended == nil {
 			return s, ErrNotOnHold
 		}
@@ -99,14 +99,14 @@ func (g *Group) Unhold(ctx context.Context, id, by string, now time.Time) (ended
 }
 
 // changeHolds writes a changed schedule and its event, once.
-func (t *operation) changeHolds(event *Event, change func(Schedule) (Schedule, error)) error {
+func (t *operation) changeHolds(event *Event, checks []Check, change func(Schedule) (Schedule, error)) error {
 	err := t.change(func() ([]clientv3.Op, error) {
 		if t.ambiguous != nil { // a second write would undo later changes by others
 			if noted, err := t.get(string(t.putEvent(*event).KeyBytes())); noted != nil || err != nil {
 				return nil, err
 			}
 		}
-		was, err := t.readTerms()
+		was, err := t.readCheckedTerms(checks)
 		if err != nil {
 			return nil, err
 		}

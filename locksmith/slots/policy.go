@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"strings"
 	"time"
+
+	"github.com/coordd/coordd/locksmith/line"
 )
 
 // Defaults and limits of a [Policy].
@@ -179,7 +182,38 @@ type Standing struct {
 type Pause struct {
 	By     string    `json:"by"`
 	Reason string    `json:"reason"`
-	Since  time.Time `json:"since"`
+	Since  time.Time `json:"since"` // set once, to the nanosecond, so it also identifies the pause
+}
+
+// maxEarlierBytes limits what a pause repeats of earlier ones. The history has their whole reasons.
+const maxEarlierBytes = 600
+
+// Join returns the pause that stands for both p and an earlier one, which may be nil. The store has room for only one. It is p with
+// both reasons, so that whoever wants to end it sees them, and a resume that was meant for the earlier pause does not match.
+func (p Pause) Join(earlier *Pause) Pause {
+	if earlier == nil {
+		return p
+	}
+
+	// A command that is repeated has nothing to add.
+	if earlier.By == p.By && strings.HasPrefix(earlier.Reason, p.Reason) {
+		p.Reason = earlier.Reason
+		return p
+	}
+
+	if p.Reason != "" {
+		p.Reason += "; "
+	}
+	p.Reason += "also paused " + line.Of(earlier.Origin(), maxEarlierBytes)
+	return p
+}
+
+// Origin says who has paused, and why: "by ann: a storm".
+func (p *Pause) Origin() string {
+	if p.Reason == "" {
+		return "by " + p.By
+	}
+	return "by " + p.By + ": " + p.Reason
 }
 
 // breakerName is Pause.By of a group that paused after too many failed returns.

@@ -348,7 +348,7 @@ func TestFleetExplorerReportsViolations(t *testing.T) {
 		f.restartCommand(last)
 		f.pass(fleetTick)
 		f.beginRollout(rollout.Request{})
-		f.decide(f.rollouts.Pause)
+		f.decide(f.pauseRollout)
 		f.nodes[0].change(func(t *truth) { t.stopped = true })
 		last.change(func(t *truth) { t.starting = true })
 		f.soakedAt, f.paused = time.Now().Add(time.Second), true

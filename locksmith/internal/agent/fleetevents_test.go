@@ -68,7 +68,7 @@ func fleetInputs() []fleetInput {
 		{"it is repaired", 10, (*fleet).repair},
 		{"pause", 1, func(f *fleet, _ *node) bool { f.pause(&f.group.Scope); f.paused = true; return true }},
 		{"resume", 20, (*fleet).resume},
-		{"rollouts are paused", 1, func(f *fleet, _ *node) bool { return f.decide(f.rollouts.Pause) }},
+		{"rollouts are paused", 1, func(f *fleet, _ *node) bool { return f.decide(f.pauseRollout) }},
 		{"rollouts are canceled", 2, func(f *fleet, _ *node) bool { return f.decide(f.rollouts.Cancel) }},
 	}
 	for _, way := range rules.Ways() {
@@ -290,6 +290,10 @@ func (f *fleet) decide(change func(context.Context, string, rollout.Decision) (*
 	}
 	f.notifyFollowers()
 	return len(active) > 0
+}
+
+func (f *fleet) pauseRollout(ctx context.Context, id string, d rollout.Decision) (*rollout.Rollout, error) {
+	return f.rollouts.Pause(ctx, id, d)
 }
 
 // notifyFollowers stands in for the watch of Run.

@@ -87,7 +87,7 @@ func TestWhoRebootsAnyway(t *testing.T) {
 			f.start(rollout.Request{})
 			f.wantUnaffected(f.pause().Caveats, 0, `{}`)
 			f.reader = f.reader.KnowingUsers(true)
-			f.wantUnaffected(f.pause().Caveats, 1, `{"not_following":["a","b"]}`)
+			f.wantUnaffected(f.pause().Caveats, 2, `{"not_following":["a","b"]}`) // and it was already paused
 		},
 	})
 }

@@ -153,7 +153,10 @@ func (j *judge) members() machine.Index[string] {
 func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	seen := j.planned.Get(m.Identity())
 	r := slots.Record{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Member: member, Group: j.scenario.Group, Home: j.scenario.Home}
-	m.Held = seen != nil && seen.Hold != nil
+	if seen != nil {
+		m.Hold = seen.Hold
+	}
+	m.Held = m.Hold != nil
 	if p := j.diagnose(m, progress, seen); p != nil {
 		j.record(m, p)
 		j.scenario.Awaited = append(j.scenario.Awaited, r)

@@ -70,7 +70,10 @@ type Report struct {
 
 	Notes []string `json:"notes,omitempty"` // of an update: what the machines will install, and what their updates have left
 
-	Caveats // only at the start
+	// Only at the start.
+
+	Selection string `json:"selection,omitempty"` // see [rollout.Request.Selection]
+	Caveats
 }
 
 // Untried names the machines that got a version of a package which no canary has run.
@@ -120,6 +123,8 @@ type Machine struct {
 	Reasons  reason.List   `json:"reasons,omitempty"` // those in Why, or the first of them
 	Steps    []Step        `json:"steps,omitempty"`   // after the wait; each lasts until the next
 	Expected time.Time     `json:"expected,omitzero"` // when it will probably get its slot
+
+	Hold *slots.MachineHold `json:"hold,omitempty"` // if it is Held
 
 	Kernel       string `json:"kernel,omitempty"` // "" while it is down for its reboot
 	KernelBefore string `json:"kernel_before,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 
+	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -41,6 +42,7 @@ var (
 	errTooLarge  = apiError{http.StatusRequestEntityTooLarge, codes.InvalidArgument, "the body is too large: shorten the reason"}
 	errNoMachine = invalid("machine is missing: give a machine id or a hostname")
 	errNoReason  = invalid("reason is missing: say why, for those who read the history")
+	errSlotEnded = fail(codes.NotFound, "the machine no longer has this slot. Nothing was changed: look at the current state, and decide again")
 	errStops     = fail(codes.Unavailable, "this member stops: ask another one")
 	errBusy      = fail(codes.ResourceExhausted, "too many answers wait for their clients: try again later")
 )
@@ -50,6 +52,9 @@ var (
 func apiErrorOf(err error) apiError {
 	if f, ok := errors.AsType[apiError](err); ok {
 		return f
+	}
+	if changed, ok := errors.AsType[*operator.ChangedError](err); ok {
+		return fail(codes.Aborted, "%v", changed)
 	}
 	if name, ok := errors.AsType[*plan.NameError](err); ok {
 		if name.Found == 0 {

@@ -74,24 +74,24 @@ var routes = map[string]route{
 	"explain": {"GET, POST", "group machine", (*request).explain},
 	"history": {"GET, POST", "group cluster lines", (*request).history},
 	"pause":   {"POST", "group cluster reason", (*request).pause},
-	"resume":  {"POST", "group cluster", (*request).resume},
-	"set-max": {"POST", "group max", (*request).setMax},
+	"resume":  {"POST", "group cluster since", (*request).resume},
+	"set-max": {"POST", "group max old_max", (*request).setMax},
 	"unlock":  {"POST", "group machine reason fence force", (*request).unlock},
 	"forget":  {"POST", "group machine reason", (*request).forget},
 
-	"hold":         {"POST", "group machine for reason force", (*request).hold},
-	"unhold":       {"POST", "group machine", (*request).unhold},
+	"hold":         {"POST", "group machine for reason force keep_longer", (*request).hold},
+	"unhold":       {"POST", "group machine since", (*request).unhold},
 	"set-schedule": {"POST", "group windows blackouts pause_between", (*request).setSchedule},
 
-	"rollout/start":  {"POST", "group machines zones kernel restart update needed reason at expires stuck_after dry_run limit", (*request).startRollout},
+	"rollout/start":  {"POST", "group machines zones kernel restart update needed reason at expires stuck_after selection dry_run limit", (*request).startRollout},
 	"rollout/list":   {"GET, POST", "group", (*request).listRollouts},
 	"rollout/status": {"GET, POST", "group id limit find", (*request).rolloutStatus},
 	"rollout/wait":   {"GET, POST", "group id", nil},
 	"rollout/pause":  {"POST", "group id reason dry_run", (*request).pauseRollout},
-	"rollout/resume": {"POST", "group id dry_run", (*request).resumeRollout},
+	"rollout/resume": {"POST", "group id since dry_run", (*request).resumeRollout},
 	"rollout/cancel": {"POST", "group id reason dry_run", (*request).cancelRollout},
-	"rollout/retry":  {"POST", "group id machines dry_run", (*request).retry},
-	"rollout/skip":   {"POST", "group id machines reason dry_run", (*request).skip},
+	"rollout/retry":  {"POST", "group id machines attempt dry_run", (*request).retry},
+	"rollout/skip":   {"POST", "group id machines reason attempt dry_run", (*request).skip},
 }
 
 // Patterns returns the patterns of all routes for http.ServeMux.

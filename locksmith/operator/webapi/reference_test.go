@@ -54,6 +54,13 @@ var meanings = map[string]string{
 	"limit": "asks for an excerpt with at most this many of the machines that match. It can be 0",
 	"find":  "asks for an excerpt with the machines that have this ID, or this text in their name, in upper or lower case",
 
+	"since": "ends only the pause or the hold that began at this time: its `since` in the plan, or `paused.at` of a rollout. " +
+		"If there is another one, the answer is 409",
+	"old_max":     "changes the limit only if it is still this one, or if the new one is 0. Otherwise the answer is 409",
+	"keep_longer": "with `true`, the answer is 409 if the machine has a hold that ends later than the new one",
+	"attempt":     "changes the machines only if they are still at this `attempt`, and not skipped. Otherwise the answer is 409",
+	"selection":   "starts the rollout only if it has the same machines as the dry run that answered with this `selection`",
+
 	"for":           "says how long the hold lasts, such as `7d`",
 	"windows":       "lists when machines may go down, such as `[\"Sat 02:00 3h UTC\"]`",
 	"blackouts":     "lists when none may, such as `[\"2026-12-20..2027-01-02 UTC holidays\"]`",

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -28,6 +29,7 @@ type request struct {
 	Fence   int64  `json:"fence"`
 	Force   bool   `json:"force"`
 	selection
+	seenFields
 	scheduleFields
 	rolloutFields
 
@@ -37,6 +39,14 @@ type request struct {
 	hasUsers bool         // the store asks its clients who they are
 	in       *slots.Group // Group
 	of       *slots.Scope // Group or, with Cluster, all groups
+}
+
+// seenFields say what the client saw when it chose an action. They are those of [operator.Seen].
+type seenFields struct {
+	Since   *time.Time `json:"since"`
+	Max     *int       `json:"old_max"`
+	Attempt int        `json:"attempt"`
+	NoHold  bool       `json:"keep_longer"`
 }
 
 // parse reads a request and rejects fields that are not allowed.
@@ -131,5 +141,5 @@ func (q *request) reports() *report.Reader {
 }
 
 func (q *request) actions() *operator.Actions {
-	return &operator.Actions{Reports: q.reports(), Group: q.in, By: q.by}
+	return &operator.Actions{Reports: q.reports(), Group: q.in, By: q.by, Seen: operator.Seen(q.seenFields)}
 }

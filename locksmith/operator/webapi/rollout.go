@@ -23,6 +23,7 @@ type rolloutFields struct {
 	At         string   `json:"at"`
 	Expires    string   `json:"expires"`
 	StuckAfter string   `json:"stuck_after"`
+	Selection  string   `json:"selection"`
 	DryRun     bool     `json:"dry_run"`
 }
 
@@ -33,7 +34,7 @@ func (q *request) rejectEmpty() error {
 		length int
 	}{
 		{"id", len(q.ID)}, {"machines", len(q.Machines)}, {"zones", len(q.Zones)}, {"kernel", len(q.Kernel)}, {"restart", len(q.Restart)},
-		{"at", len(q.At)}, {"expires", len(q.Expires)},
+		{"at", len(q.At)}, {"expires", len(q.Expires)}, {"selection", len(q.Selection)},
 	} {
 		if q.has(f.name) && f.length == 0 {
 			return invalid("%s is empty: give a value, or leave the field out", f.name)
@@ -63,7 +64,7 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 	}
 	wanted := rollout.Request{
 		Group: q.Group, Zones: q.Zones, Names: q.Machines, Kernel: q.Kernel, Unit: q.Restart, Update: q.Update, Needed: q.Needed,
-		Reason: q.Reason, By: q.by,
+		Reason: q.Reason, By: q.by, Selection: q.Selection,
 	}
 	if wanted.NotBefore, wanted.Expires, err = q.period(time.Now()); err != nil {
 		return nil, err

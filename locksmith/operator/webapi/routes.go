@@ -2,6 +2,7 @@ package webapi
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/operator"
@@ -65,7 +66,7 @@ func (q *request) setMax(ctx context.Context) (any, error) {
 	if q.Max == nil {
 		return nil, invalid("max is missing: give the number of machines that may be down at once")
 	}
-	old, err := q.in.SetMax(ctx, *q.Max)
+	old, err := q.actions().SetMax(ctx, *q.Max)
 	return map[string]int{"old_max": old, "max": *q.Max}, err
 }
 
@@ -76,7 +77,12 @@ func (q *request) unlock(ctx context.Context) (any, error) {
 	case q.Reason == "":
 		return nil, errNoReason
 	}
-	return q.actions().Unlock(ctx, operator.UnlockRequest{Machine: q.Machine, Reason: q.Reason, Fence: q.Fence, Force: q.Force})
+
+	unlocked, err := q.actions().Unlock(ctx, operator.UnlockRequest{Machine: q.Machine, Reason: q.Reason, Fence: q.Fence, Force: q.Force})
+	if q.Fence != 0 && errors.Is(err, slots.ErrNotHeld) {
+		return nil, errSlotEnded
+	}
+	return unlocked, err
 }
 
 func (q *request) forget(ctx context.Context) (any, error) {

@@ -1,0 +1,67 @@
+package slots
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
+)
+
+func TestJoinKeepsBothReasons(t *testing.T) {
+	storm := &Pause{By: "ann", Reason: "a storm", Since: noon}
+	both := &Pause{By: "bob", Reason: "a flood; also paused by ann: a storm", Since: noon}
+	for _, c := range []struct {
+		earlier          *Pause
+		by, reason, want string
+	}{
+		{nil, "bob", "a flood", "a flood"},
+		{storm, "bob", "a flood", both.Reason},
+		{storm, "bob", "", "also paused by ann: a storm"},
+		{storm, "ann", "a flood", both.Reason}, // several people may use one account
+		{storm, "ann", "a storm", "a storm"},
+		{both, "bob", "a flood", both.Reason},
+		{&Pause{By: breakerName, Reason: "no network"}, "bob", "a repair", "a repair; also paused by circuit breaker: no network"},
+	} {
+		p := Pause{By: c.by, Reason: c.reason, Since: noon.Add(time.Hour)}
+		if got, want := p.Join(c.earlier), (Pause{By: p.By, Reason: c.want, Since: p.Since}); got != want {
+			t.Errorf("%+v joins %+v as %+v, want %+v", p, c.earlier, got, want)
+		}
+	}
+}
+
+func TestJoinedReasonIsBounded(t *testing.T) {
+	var p *Pause
+	for i := range 1000 {
+		p = new(Pause{By: "cron", Reason: fmt.Sprint("night ", i)}.Join(p))
+	}
+	if len(p.Reason) > 2*maxEarlierBytes || !strings.HasPrefix(p.Reason, "night 999; also paused by cron: night 998;") {
+		t.Errorf("after 1,000 pauses, the reason is %q", p.Reason)
+	}
+}
+
+// TestCheckHoldsAtTheCommit: a change between a check and its commit makes the check run again.
+func TestCheckHoldsAtTheCommit(t *testing.T) {
+	g, ctx := newGroupAlone(t, newClient(t, coorddtest.Start(t))), t.Context()
+	testenv.Must(t, g.Pause(ctx, Pause{By: "ann", Since: noon}))
+
+	errOther := errors.New("another pause")
+	err := g.Resume(ctx, "ann", noon, func(current Terms) error {
+		if current.Standing.Pause.By != "ann" {
+			return errOther
+		}
+		return g.Pause(ctx, Pause{By: "bob", Since: noon.Add(time.Second)})
+	})
+	if !errors.Is(err, errOther) {
+		t.Errorf("Resume returned %v, want the error of its check", err)
+	}
+
+	terms, err := g.Terms(ctx)
+	testenv.Must(t, err)
+	if terms.Standing.Pause == nil {
+		t.Error("the later pause has ended")
+	}
+}
