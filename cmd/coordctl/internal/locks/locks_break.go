@@ -192,7 +192,8 @@ func (a *action) apply(r cli.Request, places []recipes.Place) ([]recipes.Place, 
 		}
 	}
 	if len(changed) == 0 {
-		return changed, nothingHeld(r.Args[0])
+		return changed, exit.WithAdvice(fmt.Errorf("the holder of %q has already left, so nothing was changed", r.Args[0]),
+			"another client may hold it now; `coordctl locks` shows who")
 	}
 	return changed, nil
 }

@@ -2,18 +2,22 @@ package coordapi
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/kvcore/auth"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/admin"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -37,7 +41,17 @@ func (s *placesServer) Break(ctx context.Context, r *coordv1.BreakRequest) (*coo
 	}
 	client, _ := s.etcd.ClientFor(ctx)
 	defer client.Close()
-	return &coordv1.BreakResponse{}, admin.Break(ctx, client, string(r.GetKey()), r.GetCreateRevision(), by)
+
+	err = admin.Break(ctx, client, string(r.GetKey()), r.GetCreateRevision(), by)
+	return &coordv1.BreakResponse{}, explainLeft(err)
+}
+
+// explainLeft replaces the error of a request about a holder that has gone. The recipes word that error for the holder itself.
+func explainLeft(err error) error {
+	if errors.Is(err, recipes.ErrKeyDeleted) {
+		return status.Error(codes.NotFound, "this holder has already left, so nothing was changed: check who holds it now")
+	}
+	return err
 }
 
 func (s *placesServer) Observe(r *coordv1.ObservePlacesRequest, stream grpc.ServerStreamingServer[coordv1.ObservePlacesResponse]) error {

@@ -208,7 +208,7 @@ func (s *server) AskToRelease(ctx context.Context, r *coordv1.AskToReleaseReques
 		return nil, err
 	}
 	return &coordv1.AskToReleaseResponse{}, s.claim(ctx, r.GetToken(), r.GetName(), func(c *recipes.RemoteHold) error {
-		return c.AskToRelease(ctx, by)
+		return explainLeft(c.AskToRelease(ctx, by))
 	})
 }
 
