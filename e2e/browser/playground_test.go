@@ -163,3 +163,37 @@ func TestPlaygroundFencing(t *testing.T) {
 	p.await(`/[1-9][0-9]* lost/.test(document.getElementById("ledger").innerText)`)
 	p.inspect("playground-damage")
 }
+
+// TestPlaygroundDoubleClick clicks twice on "Kill the leader". The second click must not kill the next leader.
+func TestPlaygroundDoubleClick(t *testing.T) {
+	t.Parallel()
+	p := openPlayground(t, "3")
+	p.await(`document.querySelectorAll(".node.follower").length === 2 && document.querySelector("#state.good")`)
+	eval[any](p, `{
+		const send = fetch;
+		window.sent = 0;
+		window.fetch = (...request) => (window.sent++, send(...request));
+	}`)
+	const click = `document.getElementById("kill-leader").dispatchEvent(new MouseEvent("click", {bubbles: true, detail: $1}))`
+
+	eval[any](p, click+`, `+click, 1)
+	p.await(`document.querySelector(".node.stopped") && document.querySelector(".node.leader")`)
+	eval[any](p, click, 2) // the system may allow a double click more time than an election takes
+	if sent := eval[int](p, `window.sent`); sent != 1 {
+		t.Errorf("the page has sent %d actions, want 1", sent)
+	}
+}
+
+// TestPlaygroundAfterQuietMinutes draws the events when the playground no longer has the moments of its start.
+func TestPlaygroundAfterQuietMinutes(t *testing.T) {
+	t.Parallel()
+	p := openPlayground(t, "1")
+	p.await(`document.querySelector(".node.leader")`)
+	shown := eval[string](p, `import("./story.js").then(({drawEvents}) => {
+		drawEvents([{number: 50, at: 10000, members: [{role: "leader"}, {role: "follower"}, {role: "follower"}]}]);
+		return document.getElementById("events").textContent;
+	})`)
+	if !strings.Contains(shown, "Nothing has happened") {
+		t.Errorf("after five minutes without an event, the page says %q", shown)
+	}
+}

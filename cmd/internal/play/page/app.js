@@ -11,7 +11,9 @@ import { drawReplay, onReplay } from './replay.js';
 import { act, leaderOf, termsAfter, votersOf } from './playground.js';
 
 const mostMoments = 1500; // as in the server
+const doubleClickTime = 500; // milliseconds
 const moments = [];
+let lastClick = null; // on a button that acts: { button, at }
 let selected = null; // an older moment, or null for the newest
 let member = null; // name of the member whose details are shown
 let waiting = false; // whether a redraw is scheduled
@@ -125,6 +127,7 @@ function listen() {
       moment.elected = moment.election ?? moments.at(-1)?.elected;
       moments.push(moment);
       if (moments.length > mostMoments) moments.shift();
+      if (selected && !moments.includes(selected)) selected = moments[0];
       drawSoon();
     };
   };
@@ -138,6 +141,20 @@ function goTo(index) {
   draw();
 }
 
+/**
+ * Lets a double click act once. An election is faster than a hand, so the second click would kill the next leader, or do the
+ * next step of the guide.
+ */
+function ignoreSecondClick(event) {
+  const button = event.target.closest('.live button:not(#guide-next)');
+  if (!button) return;
+
+  const isRepeated = button === lastClick?.button && event.timeStamp - lastClick.at < doubleClickTime;
+  if (isRepeated || event.detail > 1) event.stopPropagation();
+  else lastClick = { button, at: event.timeStamp };
+}
+
+document.addEventListener('click', ignoreSecondClick, { capture: true });
 $('time').addEventListener('input', (event) => goTo(Number(event.target.value)));
 $('now').addEventListener('click', () => goTo(Infinity));
 $('kill-leader').addEventListener('click', () => act({ do: 'kill', member: moments.at(-1).ledBy }));

@@ -14,8 +14,14 @@ const list = whenChanged((events) => {
 export function drawEvents(past) {
   const events = [];
   for (let i = past.length - 1; i >= 0 && events.length < mostEvents; i--) events.push(...(past[i].events ?? []).toReversed());
-  const start = past.at(-1).members.length === 1 ? 'The member starts.' : 'The members start. They know each other, but none leads yet. Soon one of them asks the others for their votes.';
-  list(events.length ? events : [{ at: 0, kind: 'info', text: start }]);
+  list(events.length ? events : [{ at: past[0].at, kind: 'info', text: withoutEvents(past[0]) }]);
+}
+
+/** Explains why there is no event since a moment. The playground keeps only the latest moments, so it may not be the first. */
+function withoutEvents({ number, members }) {
+  if (number > 0) return 'Nothing has happened since this time. The playground keeps the events of the last five minutes.';
+  if (members.length === 1) return 'The member starts.';
+  return 'The members start. They know each other, but none leads yet. Soon one of them asks the others for their votes.';
 }
 
 /** Marks the events on the timeline. */
