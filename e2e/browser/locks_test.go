@@ -153,3 +153,16 @@ func testShards(t *testing.T, member string, client *clientv3.Client) {
 	p.sees("mäil/0")
 	p.sees("mäil/workers")
 }
+
+func TestLockSearchIgnoresCase(t *testing.T) {
+	c := start(t, 1)
+	member := c.Members[0].ClientURL
+	for _, name := range []string{"Nightly-Backup", "report"} {
+		awaitLine(t, acquire(harness.Context(t), t, member, `{"name": "`+name+`"}`), "granted")
+	}
+
+	p := open(t, member, "#/locks/")
+	p.sees("report")
+	p.fill("name", "nightly-BACK")
+	p.await(`[...document.querySelectorAll(".card h2")].map((e) => e.innerText).join() === "Nightly-Backup"`)
+}

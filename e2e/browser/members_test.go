@@ -178,7 +178,7 @@ func TestChangeMembers(t *testing.T) {
 	p.fill("name", fresh.Name)
 	p.fill("url", "10.0.0.4")
 	p.press("Replace")
-	p.sees("Write the peer URL with its scheme and port")
+	p.sees("the scheme must be http")
 	p.fill("url", fresh.PeerURL)
 	p.confirm("Replace")
 	p.sees("Start " + fresh.Name + " now")

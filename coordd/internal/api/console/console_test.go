@@ -9,7 +9,7 @@ import (
 )
 
 // budget is the maximum compressed size of the whole page.
-const budget = 104 << 10
+const budget = 106 << 10
 
 func TestPageIsSmall(t *testing.T) {
 	sum := 0

@@ -7,13 +7,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
 )
 
 // Field is what somebody has typed into a field of the page.
 type Field struct {
-	Kind string `json:"kind"` // size, count, duration, since, future, name or list
+	Kind string `json:"kind"` // size, count, duration, since, future, name, list or peer-url
 	Text string `json:"text"`
 	Zone string `json:"zone"` // the browser's time zone, for times that name none
 }
@@ -48,6 +49,8 @@ func Parse(f Field, now time.Time) (Reading, error) {
 		return nameReading(f.Text), nil
 	case "list":
 		return listReading(f.Text)
+	case "peer-url":
+		return peerURLReading(f.Text)
 	}
 	return Reading{}, fmt.Errorf("%.40q is no kind of field", f.Kind)
 }
@@ -80,6 +83,19 @@ func listReading(text string) (Reading, error) {
 		return Reading{}, fmt.Errorf("%.40q has no name: give some, or leave the field empty", text)
 	}
 	return Reading{items, strings.Join(items, " · ")}, nil
+}
+
+// peerURLReading returns a peer URL in the form in which the cluster stores it.
+func peerURLReading(text string) (Reading, error) {
+	if strings.Contains(text, ",") {
+		return Reading{}, errors.New("give only one URL, such as https://10.0.0.4:2380")
+	}
+
+	urls, err := member.Normalize([]string{text})
+	if err != nil {
+		return Reading{}, err
+	}
+	return Reading{Value: urls[0]}, nil
 }
 
 // grouped returns a number that is not negative with commas, as the page shows it.

@@ -22,13 +22,15 @@ func TestParse(t *testing.T) {
 		{"future", "tomorrow 4am", "2026-10-25T04:00:00+01:00", "04:00"},
 		{"list", `["web-1", "web-2"]`, "[web-1 web-2]", "web-1 · web-2"},
 		{"name", "${ROLE}", "${ROLE}", "Check the name"},
+		{"peer-url", " https://Node-4:2380 ", "https://node-4:2380", ""},
 	} {
 		got, err := Parse(Field{c.kind, c.text, "Europe/Berlin"}, now)
 		if err != nil || fmt.Sprint(got.Value) != c.value || !strings.Contains(got.Says, c.says) {
 			t.Errorf("the %s %q is %v, %v; want %s and the words %q", c.kind, c.text, got, err, c.value, c.says)
 		}
 	}
-	for _, c := range [][2]string{{"size", "0.5"}, {"count", "-1"}, {"since", "6m"}, {"since", "2099-01-01"}, {"future", "tomorrow 02:30"}, {"list", " , "}, {"color", "red"}} {
+	for _, c := range [][2]string{{"size", "0.5"}, {"count", "-1"}, {"since", "6m"}, {"since", "2099-01-01"}, {"future", "tomorrow 02:30"}, {"list", " , "}, {"color", "red"},
+		{"peer-url", "http://a:0"}, {"peer-url", "http://me@a:2380"}, {"peer-url", "http://a,b:2380"}} {
 		if got, err := Parse(Field{c[0], c[1], "Europe/Berlin"}, now); err == nil {
 			t.Errorf("the %s %q is %v, want an error", c[0], c[1], got)
 		}
@@ -36,7 +38,7 @@ func TestParse(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	for _, kind := range []string{"size", "count", "duration", "since", "future", "name", "list"} {
+	for _, kind := range []string{"size", "count", "duration", "since", "future", "name", "list", "peer-url"} {
 		f.Add(kind, "1d", "Etc/Unknown")
 	}
 	f.Fuzz(func(t *testing.T, kind, text, zone string) {

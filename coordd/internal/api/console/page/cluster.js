@@ -9,6 +9,7 @@ import {count, digits, duration, many, moment, since, size} from "./format.js";
 import {health, noticeMembers} from "./health.js";
 import {addMember, promote, removeMember, replaceMember} from "./members.js";
 import {capital, findings, ownView, problemsOn, said, screenOf, whyUnknown} from "./problems.js";
+import {explain} from "./refusals.js";
 import {begin, listen} from "./state.js";
 import {term} from "./terms.js";
 
@@ -192,7 +193,7 @@ const moveLeader = ({id, name}) => ask({
   title: `Make ${name} the leader?`, action: "Make leader",
   text: "Clients notice a delay of less than a second. Do this before you stop the machine of the present leader.",
   run: (_, {change}) => change({
-    send: () => call("coord.v1/members/moveleader", {target_id: id}),
+    send: () => call("coord.v1/members/moveleader", {target_id: id}).catch(explain),
     check: async () => leaderOf(await membersNow())?.id === id,
     news: `${name} leads.`,
   }),
@@ -204,7 +205,7 @@ function defragment({id, name, size: bytes, used}) {
     title: `Defragment ${name}?`, action: "Defragment",
     text: `Its file has ${size(bytes)}, and ${size(used)} of that are in use. This gives the rest back to the disk.`,
     run: (_, {change}) => change({
-      send: () => call("coord.v1/members/defragment", {member_id: id}),
+      send: () => call("coord.v1/members/defragment", {member_id: id}).catch(explain),
       check: async () => await sizeNow() < bytes,
       news: `The file of ${name} is as small as its content.`,
     }),

@@ -12,6 +12,7 @@ export const readDuration = byMember("duration"); // as the API takes it
 export const readSince = byMember("since"); // from when on data are kept; RFC 3339
 export const readFuture = byMember("future"); // RFC 3339
 export const readList = byMember("list");
+export const readPeerURL = byMember("peer-url");
 
 // A space at the edge of a name is mostly a slip, and cannot be seen in a field.
 function refuseSpace(text, shown) {

@@ -58,7 +58,8 @@ export function show(main, {place, options}) {
 
   function matching() {
     const isSummarized = summarizedIn([...listings.values()]);
-    return [...listings.entries()].filter(([, {kind, name}]) => name.includes(typedLabel(wanted)) && (!options.kind || kind === options.kind))
+    const part = typedLabel(wanted).toLowerCase();
+    return [...listings.entries()].filter(([, {kind, name}]) => name.toLowerCase().includes(part) && (!options.kind || kind === options.kind))
       .filter(([, listing]) => wanted || options.kind || !isOpenLatch(listing)) // they remain until somebody deletes them
       .filter(([, listing]) => showsShards() || !isSummarized(listing))
       .sort(([, a], [, b]) => a.name < b.name ? -1 : 1);

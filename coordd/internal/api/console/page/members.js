@@ -1,34 +1,39 @@
 // Adding, replacing and removing members. A new member begins as a learner, so it cannot cost the cluster its majority.
 
-import {call} from "./api.js";
+import {call, first} from "./api.js";
+import {label} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {el} from "./dom.js";
+import {readPeerURL} from "./fields.js";
 import {many} from "./format.js";
+import {explain} from "./refusals.js";
 import {quoted} from "./state.js";
 
 const newMember = {
   name: {label: "Name of the new member", required: true, pattern: "[^=,\\s]+", title: "A name has no spaces, commas or equals signs."},
-  url: {label: "Peer URL, at which the other members reach it", required: true, placeholder: "https://10.0.0.4:2380",
-    read: async (text) => ({value: text.trim()})},
+  url: {label: "Peer URL, at which the other members reach it", required: true, placeholder: "https://10.0.0.4:2380", read: readPeerURL},
 };
 const joining = "A machine that starts with --join needs none of this: the cluster gives it a vote when one is free.";
 
-// validate refuses what would only fail later. members are those that stay.
+const list = async () => (await call("v3/cluster/member/list", {linearizable: true})).members;
+
+// validate refuses a new member that would only fail later. members are those that stay, as list returns them.
 function validate({name, url}, members) {
-  if (!/^https?:\/\/[^\s/,]+:\d+$/.test(url) || !URL.canParse(url)) throw new Error("Write the peer URL with its scheme and port, such as https://10.0.0.4:2380.");
   if (members.some((m) => m.name === name)) throw new Error("Another member has this name.");
+
+  const owner = members.find(({peerURLs}) => peerURLs?.includes(url));
+  if (owner) throw new Error(`${owner.name ? label(owner.name) : "Another member"} has this peer URL. Choose another one.`);
 }
 
 // reconfigure asks again for a while: the cluster refuses changes for about five seconds after a member has come or gone,
 // and a promotion until the learner has caught up. check gets the members.
 async function reconfigure(what, request, check, {change, progress}, news) {
-  const list = async () => (await call("v3/cluster/member/list", {linearizable: true})).members;
   for (let tries = 15; ; tries--) {
     try {
-      return await change({send: () => call(`v3/cluster/member/${what}`, request), check: () => list().then(check), news});
+      return await change({send: () => call(`v3/cluster/member/${what}`, request).catch(explain), check: () => list().then(check), news});
     } catch (error) {
       if (!/unhealthy cluster|in sync/.test(error.message)) throw error;
-      if (tries === 0) throw new Error(`The cluster refuses this while a member is silent or behind: ${error.message}.`);
+      if (tries === 0) throw new Error("The cluster refuses this while a member is silent or behind. Check that all run and have no lag, and try again.");
     }
     progress("Waiting for the members…");
     await new Promise((resolve) => setTimeout(resolve, 1000));
@@ -50,11 +55,11 @@ async function add({name, url}, tools) {
     "When its lag is close to 0, press Promote to give it a vote."]});
 }
 
-export const addMember = ({members, policy}) => ask({
+export const addMember = ({policy}) => ask({
   title: "Add a member?", action: "Add", fields: newMember,
   text: ["It gets a copy of all data. It has no vote until you promote it, so nothing breaks if it does not start.", policy && joining],
-  run: (fields, tools) => {
-    validate(fields, members);
+  run: async (fields, tools) => {
+    validate(fields, await list());
     return add(fields, tools);
   },
 });
@@ -84,15 +89,37 @@ const risks = (m, cluster) => [
 // The name of a member that runs must be typed: it is easy to press the button of the wrong row.
 const confirmation = ({name, answered}) => answered && {sure: {label: `It still runs. Type ${name} to confirm`, required: true}};
 
-function confirm({sure}, m, cluster) {
-  if (spareOf(votersWithout(m, cluster)) < 0) throw new Error("Start or remove the silent members first.");
+// confirm checks that a member may be removed, and that what the question says of it still holds. It returns the voters that stay.
+async function confirm({sure}, m, cluster) {
+  const {members} = await first("coord.v1/members/observe");
+  const idsOf = (voters) => voters.map(({id}) => id).sort().join();
+  const voters = members.filter(({is_learner: learner}) => !learner);
+  const again = "Nothing was changed. Close this question, and look again.";
+  if (idsOf(voters) !== idsOf(cluster.members.filter(({learner}) => !learner))) throw new Error(`The voters have changed. ${again}`);
+  if (!m.answered && members.some(({id, answered}) => id === m.id && answered)) throw new Error(`${m.name} answers again. ${again}`);
+
+  const staying = voters.filter(({id}) => id !== m.id);
+  if (spareOf(staying) < 0) throw new Error("Start or remove the silent members first.");
   if (m.answered && sure.trim() !== m.name) throw new Error(`Type ${m.name} if you mean this member.`);
+  return staying;
+}
+
+// checkReplacement refuses a replacement that would end after the removal. voters are those that stay.
+async function checkReplacement(fields, m, voters) {
+  const others = (await list()).filter(({ID}) => ID !== m.id);
+  validate(fields, others);
+
+  // The page does not know whether --max-learners allows more than one.
+  if (others.some(({isLearner}) => isLearner)) throw new Error("The new member begins as a learner, and the cluster has one already. Promote or remove that one first.");
+
+  // The cluster adds a member only if it would keep its majority with one more voter that is silent.
+  if (voters.length > 1 && spareOf([...voters, {answered: false}]) < 0) throw new Error("Start or remove the silent members first.");
 }
 
 export const removeMember = (m, cluster) => ask({
   title: `Remove ${m.name}?`, action: "Remove", danger: true, text: risks(m, cluster), fields: {...confirmation(m)},
-  run: (fields, tools) => {
-    confirm(fields, m, cluster);
+  run: async (fields, tools) => {
+    await confirm(fields, m, cluster);
     return remove(m, tools, `${m.name} is removed.`);
   },
 });
@@ -104,10 +131,14 @@ export function replaceMember(m, cluster) {
     title: `Replace ${m.name}?`, action: "Replace", danger: true, fields: {...newMember, ...confirmation(m)},
     text: [...risks(m, cluster), "The new member votes once you have started and promoted it.", cluster.policy && joining],
     run: async (fields, tools) => {
-      confirm(fields, m, cluster);
-      validate(fields, cluster.members.filter((one) => one !== m));
-      if (!isRemoved) await remove(m, tools);
-      isRemoved = true;
+      if (isRemoved) {
+        validate(fields, await list());
+      } else {
+        await checkReplacement(fields, m, await confirm(fields, m, cluster));
+        await remove(m, tools);
+        isRemoved = true;
+      }
+
       await add(fields, tools).catch((error) => {
         throw new Error(`${m.name} is removed, but the new member is not added yet: ${error.message}`);
       });

@@ -107,7 +107,7 @@ function summary(plan) {
   const of = (standing) => all.filter((m) => m.standing === standing);
   const down = of("holds");
   const waiting = [...of("next"), ...of("waits")];
-  const paused = (who, pause) => pause && el("p", {}, `${who} paused since ${moment(pause.since)}, by `, el("bdi", {}, pause.by), ": ", el("bdi", {}, pause.reason));
+  const paused = (who, pause) => pause && origin(`${who} paused`, pause);
   const now = down.length === 0 ? "No machine has a slot. " : `${down.map(nameOf).join(", ")} ${down.length === 1 ? "has" : "have"} a slot. `;
   const later = waiting.length === 0 ? `None waits${plan.awaiting_rollout > 0 ? " for one" : ""}.` : `${many(next + waits, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
   return el("div", {class: "summary"},
@@ -145,7 +145,7 @@ function machines({group, machines: all, each_ns: each}, chosen) {
       cell("Expected turn", turnOf(m)),
       el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m, all.find(({standing}) => standing === "waits")), "quiet danger"),
         isAbsent(m) && button("Forget…", () => forget(group, m), "quiet danger"),
-        (m.hold || m.standing !== "holds" && !isAbsent(m)) && holdButton(group, m, m.hold)));
+        (m.hold || m.standing !== "holds" && !isAbsent(m)) && holdButton(group, m)));
   }));
 }
 
@@ -206,8 +206,8 @@ function list(history) {
 
 function actions(group, plan) {
   return el("div", {class: "actions"},
-    plan.standing?.pause ? button("Resume…", () => resume(group, false), "primary") : button("Pause…", () => pause(group, false)),
-    plan.cluster?.standing?.pause ? button("Resume the cluster…", () => resume(group, true), "primary") : button("Pause the cluster…", () => pause(group, true)),
+    plan.standing?.pause ? button("Resume…", () => resume(group, false, plan.standing.pause), "primary") : button("Pause…", () => pause(group, false)),
+    plan.cluster?.standing?.pause ? button("Resume the cluster…", () => resume(group, true, plan.cluster.standing.pause), "primary") : button("Pause the cluster…", () => pause(group, true)),
     button("Set the limit…", () => setLimit(group, limitOf(plan))));
 }
 
@@ -249,14 +249,19 @@ const machineIn = ({machines: all = []}, m) => all.find(({id, hostname}) => id =
 const pause = (group, isCluster) => ask({
   title: `Pause reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Pause", fields: {reason: reasonField},
   text: "No further machine reboots. Those that are down come back as usual.",
-  run: changing(group, "pause", scopeOf(group, isCluster), (plan) => pauseIn(plan, isCluster),
+  run: changing(group, "pause", scopeOf(group, isCluster), (plan, {reason}) => pauseIn(plan, isCluster)?.reason.startsWith(reason),
     (plan) => pauseIn(plan, isCluster) ? "Reboots are paused." : "Somebody has ended the pause already."),
 });
 
-const resume = (group, isCluster) => ask({
+// origin says who began a pause or a hold, when and why. The question that ends one shows it, and sends its time as since.
+export const origin = (what, {by, reason, since: began}) =>
+  el("p", {}, `${what} since ${moment(began)}, by `, el("bdi", {}, by), reason && [": ", el("bdi", {}, reason)]);
+
+const resume = (group, isCluster, shown) => ask({
   title: `Resume reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Resume",
-  text: `The next machine may reboot at once, unless ${isCluster ? "its group has a pause of its own" : "the whole cluster is paused"}.`,
-  run: changing(group, "resume", scopeOf(group, isCluster), (plan) => !pauseIn(plan, isCluster),
+  text: [origin("Paused", shown),
+    `The next machine may reboot at once, unless ${isCluster ? "its group has a pause of its own" : "the whole cluster is paused"}.`],
+  run: changing(group, "resume", {...scopeOf(group, isCluster), since: shown.since}, (plan) => !pauseIn(plan, isCluster),
     (plan) => stopOf(plan) ? `The pause of the ${isCluster ? "cluster" : "group"} has ended.` : `Reboots of ${label(group)} continue.`),
 });
 
@@ -265,7 +270,7 @@ const readLimit = (text) => readCount(text).then(({value, says}) => ({value: Num
 const setLimit = (group, max) => ask({
   title: `How many machines of ${label(group)} may be down at once?`, action: "Set the limit", text: "0 stops all reboots.",
   fields: {max: {label: "Machines", value: max, required: true, read: readLimit}},
-  run: changing(group, "set-max", {group}, (plan, fields) => limitOf(plan) === fields.max, (plan) => `The limit is ${many(limitOf(plan), "machine")}.`),
+  run: changing(group, "set-max", {group, old_max: max}, (plan, fields) => limitOf(plan) === fields.max, (plan) => `The limit is ${many(limitOf(plan), "machine")}.`),
 });
 
 const unlock = (group, m, next) => ask({
@@ -279,19 +284,19 @@ const unlock = (group, m, next) => ask({
 });
 
 // holdButton puts a machine on hold, or ends its hold.
-export function holdButton(group, m, isHeld) {
+export function holdButton(group, m) {
   const holdIn = (plan) => plan.schedule?.holds?.find(({id}) => id === m.id);
   const news = (plan) => holdIn(plan) ? `${nameOf(m)} is on hold until ${when(holdIn(plan).until)}.` : `${nameOf(m)} is not on hold.`;
   const hold = () => ask({
     title: `Hold ${nameOf(m)}?`, action: "Hold", text: "It gets no slot during that time. Later stages wait for it.",
     fields: {for: {label: "For, such as 90m, 12h or 7d", value: "1d", required: true, read: readDuration}, reason: {...reasonField, maxlength: 200}},
-    run: changing(group, "hold", {group, machine: m.id}, (plan) => holdIn(plan), news),
+    run: changing(group, "hold", {group, machine: m.id, keep_longer: true}, (plan, {reason}) => holdIn(plan)?.reason === reason, news),
   });
   const end = () => ask({
-    title: `End the hold of ${nameOf(m)}?`, action: "End the hold", text: "It may get a slot at once.",
-    run: changing(group, "unhold", {group, machine: m.id}, (plan) => !holdIn(plan), news),
+    title: `End the hold of ${nameOf(m)}?`, action: "End the hold", text: [origin("On hold", m.hold), "It may get a slot at once."],
+    run: changing(group, "unhold", {group, machine: m.id, since: m.hold.since}, (plan) => !holdIn(plan), news),
   });
-  return isHeld ? button("End hold…", end, "quiet") : button("Hold…", hold, "quiet");
+  return m.hold ? button("End hold…", end, "quiet") : button("Hold…", hold, "quiet");
 }
 
 const forget = (group, m) => ask({

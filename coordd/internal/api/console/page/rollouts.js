@@ -9,7 +9,7 @@ import {readFuture, readList} from "./fields.js";
 import {count, many, moment, when} from "./format.js";
 import {busiestGroup, choice, defaultGroup, locksmithctl, noMachines, sizeOf, turnTo, worstProblem} from "./groups.js";
 import {findings, inGroup, problemsOn} from "./problems.js";
-import {awaitsCancel, holdButton, planOf, stopOf} from "./reboots.js";
+import {awaitsCancel, holdButton, origin, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {operatorRole, rebootKeys, rolloutKeys} from "./reserved.js";
 import {begin, empty, load, orRole, quoted, toRead} from "./state.js";
@@ -67,10 +67,10 @@ export function show(main, {place, options}) {
     return problemsOn("rollouts").filter(inGroup(group)).filter(({subject}) => subject !== listed);
   }
 
-  // changing returns the run of a question that changes a rollout. isDone gets its status.
+  // changing returns the run of a question that changes a rollout. isDone gets its status and the answers.
   const changing = (route, request, isDone, done) => (fields, {change}) => change({
     send: () => call(`locksmith/v1/rollout/${route}`, {group, ...request, ...fields}),
-    check: async () => isDone(await statusOf(request.id, request.machines?.[0])),
+    check: async () => isDone(await statusOf(request.id, request.machines?.[0]), fields),
     news: () => {
       chosen.reload();
       return news(request.id, done);
@@ -214,11 +214,15 @@ function actions(group, r, changing) {
   const whole = (route, isDone, question) => () => ask({...question, run: changing(route, {id: r.id}, isDone)});
   const noun = nounOf(r);
   const begun = r?.update ? "An update that runs is not interrupted. Machines that are down come back as usual." : "Those that are down come back as usual.";
-  const pause = whole("pause", ({state}) => state === "paused", {
+  const pause = whole("pause", ({paused}, {reason}) => paused?.reason?.startsWith(reason), {
     title: `Pause this ${noun}?`, action: "Pause", fields: {reason: reasonField},
     text: `No further machine begins. ${begun}`,
   });
-  const resume = whole("resume", ({state}) => state !== "paused", {title: `Resume this ${noun}?`, action: "Resume", text: "The next machine may begin at once."});
+  const resume = () => ask({
+    title: `Resume this ${noun}?`, action: "Resume",
+    text: [origin("Paused", {...r.paused, since: r.paused.at}), "The next machine may begin at once."],
+    run: changing("resume", {id: r.id, since: r.paused.at}, ({state}) => state !== "paused"),
+  });
   const cancel = whole("cancel", ({canceled}) => canceled, {
     title: `Cancel this ${noun}?`, action: `Cancel the ${noun}`, danger: true, fields: {reason: reasonField},
     text: `No further machine begins, and this cannot be undone. ${begun} Those with a request of their own may reboot.`,
@@ -231,7 +235,8 @@ function actions(group, r, changing) {
 
 function machineActions(r, m, changing) {
   const about = (route, isDone, done, question) => () => ask({
-    ...question, run: changing(route, {id: r.id, machines: [m.name]}, ({targets}) => targets.some((now) => now.name === m.name && isDone(now)), done),
+    ...question,
+    run: changing(route, {id: r.id, machines: [m.name], attempt: m.attempt}, ({targets}) => targets.some((now) => now.name === m.name && isDone(now)), done),
   });
   const retry = about("retry", ({attempt}) => attempt > m.attempt, `${nameOf(m)} gets another attempt.`, {
     title: `Try ${r.update ? "the update of " : ""}${nameOf(m)} again?`, action: "Retry", text: "It may begin at once.",
@@ -242,7 +247,7 @@ function machineActions(r, m, changing) {
   });
   return !r.ended && el("div", {class: "actions"},
     m.state === "failed" && button("Retry…", retry, "quiet"),
-    (m.held || m.state === "waiting" && !m.stuck) && holdButton(r.group, m, m.held),
+    (m.held || m.state === "waiting" && !m.stuck) && holdButton(r.group, m),
     button("Skip…", skip, "quiet"));
 }
 
@@ -289,7 +294,7 @@ export async function start(group, {needed} = {}) {
       ...(preview.problems ?? []).slice(0, 5).map((p) => el("p", {class: "warn"}, el("bdi", {}, `${p.id ? nameOf(p) : "The group"}: ${p.why}`)))],
     async run(_, {signal, change}) {
       const {id} = await change({
-        send: () => call("locksmith/v1/rollout/start", request),
+        send: () => call("locksmith/v1/rollout/start", {...request, selection: preview.selection}),
         check: async () => (await listed()).find((r) => !earlier.includes(r.id) && r.reason === preview.reason),
         news: async (started) => started.id ? news(started.id) : `Nothing to do: ${started.summary}.`,
       });

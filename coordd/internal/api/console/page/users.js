@@ -6,6 +6,7 @@ import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
 import {readKey, readLabel} from "./fields.js";
 import {findings, problemsOn} from "./problems.js";
+import {explain} from "./refusals.js";
 import {begin, empty, followChanges, load} from "./state.js";
 
 export const title = "Users";
@@ -58,7 +59,7 @@ function userRow({name, roles}, allRoles) {
   return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, label(name)), name === user() && el("span", {class: "tag"}, "you")),
     cell("Roles", roles.length === 0 ? "none" : roles.map((role) => removable(label(role), `Take ${label(role)} from ${label(name)}`, () => revokeRole(name, role)))),
     el("td", {class: "actions"}, more.length > 0 && button("Give a role…", () => grantRole(name, more), "quiet"),
-      button("New password…", () => setPassword(name), "quiet"), button("Delete…", () => deleteUser(name), "quiet danger")));
+      button("New password…", () => setPassword(name), "quiet"), button("Delete…", () => deleteUser(name, roles), "quiet danger")));
 }
 
 function roleRow({role, permissions}, users) {
@@ -66,7 +67,7 @@ function roleRow({role, permissions}, users) {
   return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, label(role))),
     cell("Permits", role === "root" ? "everything" : permissions.length === 0 ? "nothing" : permissions.map(permission)),
     el("td", {class: "actions"}, role !== "root" && button("Permit…", () => permit(role), "quiet"),
-      button("Delete…", () => deleteRole(role, users.filter(({roles}) => roles.includes(role))), "quiet danger")));
+      button("Delete…", () => deleteRole(role, holdersOf(role, users)), "quiet danger")));
 }
 
 function describe({permType = "READ", key = "", range_end: end = ""}) {
@@ -76,7 +77,7 @@ function describe({permType = "READ", key = "", range_end: end = ""}) {
   return `${kinds[permType]} ${keys}`;
 }
 
-const auth = (what, request, signal) => call(`v3/auth/${what}`, request, signal);
+const auth = (what, request, signal) => call(`v3/auth/${what}`, request, signal).catch(explain);
 const hasUser = async (name) => (await auth("user/list")).users?.includes(name);
 const hasRole = async (role) => (await auth("role/list")).roles?.includes(role);
 const isGiven = async (name, role) => (await auth("user/get", {name})).roles?.includes(role);
@@ -102,7 +103,7 @@ async function send(what, request) {
 
 // change asks a question, and then makes the request that request returns for the answers. check gets that request.
 const change = (what, request, check, news, question) => ask({...question, run: async (fields, tools) => {
-  const wanted = request(fields);
+  const wanted = await request(fields);
   await tools.change({send: () => send(what, wanted), check: () => check(wanted), news});
   all.reload();
 }});
@@ -128,7 +129,25 @@ const setPassword = (name) => change("user/changepw", (fields) => ({name, passwo
 
 const yourself = (name) => name === user() && "This is your own user: you may lose access to this screen.";
 
-const deleteUser = (name) => change("user/delete", () => ({name}), not(() => hasUser(name)), "The user is deleted.", {
+const holdersOf = (role, users) => users.filter(({roles}) => roles.includes(role)).map(({name}) => name);
+
+// refuseChanged fails if a list of names is not the one that the page has shown. The API of users has no conditions, so this
+// misses a change in the moment between the read and the request.
+function refuseChanged(shown, now, what) {
+  if (JSON.stringify(shown) !== JSON.stringify(now)) throw new Error(`${what} have changed, so nothing was deleted. Close this question, and look again.`);
+}
+
+async function userToDelete(name, roles) {
+  refuseChanged(roles, (await auth("user/get", {name})).roles ?? [], "The roles of this user");
+  return {name};
+}
+
+async function roleToDelete(role, holders) {
+  refuseChanged(holders, holdersOf(role, (await read()).users), "The users of this role");
+  return {role};
+}
+
+const deleteUser = (name, roles) => change("user/delete", () => userToDelete(name, roles), not(() => hasUser(name)), "The user is deleted.", {
   title: `Delete the user ${label(name)}?`, action: "Delete", danger: true,
   text: ["Programs that use it fail at once, and lose their locks. Its keys stay.", yourself(name)],
 });
@@ -147,9 +166,9 @@ const addRole = () => change("role/add", ({name}) => ({name}), ({name}) => hasRo
   title: "New role", action: "Create", text: "It permits nothing at first.", fields: {name: {label: "Name", required: true, read: readLabel}},
 });
 
-const deleteRole = (role, users) => change("role/delete", () => ({role}), not(() => hasRole(role)), "The role is deleted.", {
+const deleteRole = (role, holders) => change("role/delete", () => roleToDelete(role, holders), not(() => hasRole(role)), "The role is deleted.", {
   title: `Delete the role ${label(role)}?`, action: "Delete", danger: true,
-  text: users.length === 0 ? "No user has it." : `These users lose what it permits at once: ${users.map(({name}) => label(name)).join(", ")}.`,
+  text: holders.length === 0 ? "No user has it." : `These users lose what it permits at once: ${holders.map((name) => label(name)).join(", ")}.`,
 });
 
 const scopes = ["the keys that begin with this name", "the key with this name", "all keys"];

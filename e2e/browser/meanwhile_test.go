@@ -1,0 +1,222 @@
+package browser
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
+)
+
+// In these tests, somebody else changes the store while the page shows a question.
+
+// meanwhile makes a request as a colleague would, once a question is open.
+func (p *page) meanwhile(route, body string) {
+	p.Helper()
+	p.await(`document.querySelector("dialog")`)
+	response := request(harness.Context(p.T), p.T, p.member, "/locksmith/v1/"+route, body)
+	defer response.Body.Close()
+	if answer, err := io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
+		p.Fatalf("%s %s: %s, %v", route, body, answer, err)
+	}
+}
+
+// isRefused presses the button of a question, and waits until the question shows a problem with this text.
+func (p *page) isRefused(action, text string) {
+	p.Helper()
+	p.press(action)
+	p.await(`document.querySelector("dialog .problem")?.innerText.includes($1)`, text)
+}
+
+// givesUp is isRefused that then closes the question.
+func (p *page) givesUp(action, text string) {
+	p.Helper()
+	p.isRefused(action, text)
+	p.confirm("Cancel")
+}
+
+func TestRebootsChangeMeanwhile(t *testing.T) {
+	c := start(t, 1)
+	g := &stagedGroup{T: t, store: connect(t, c), name: "web"}
+	g.add(2, 1)
+	g.flush()
+	p := open(t, c.Members[0].ClientURL, "#/reboots/web")
+
+	const showsPause = `[...document.querySelectorAll("main .summary p")].some((e) => e.innerText.includes("paused since") && e.innerText.includes($1))`
+	for _, scope := range []struct{ suffix, field string }{{"…", `"group":"web"`}, {" the cluster…", `"cluster":true`}} {
+		p.press("Pause" + scope.suffix)
+		p.meanwhile("pause", `{`+scope.field+`,"reason":"a storm"}`)
+		p.fill("reason", "a flood")
+		p.confirm("Pause")
+		p.await(`/Warning: it was already paused by .*: a storm/.test(document.getElementById("notice").innerText)`)
+		p.await(showsPause, "a flood; also paused by")
+
+		p.press("Resume" + scope.suffix)
+		p.await(`document.querySelector("dialog")?.innerText.includes("a flood")`)
+		p.meanwhile("resume", `{`+scope.field+`}`)
+		p.meanwhile("pause", `{`+scope.field+`,"reason":"a bad kernel"}`)
+		p.givesUp("Resume", "a bad kernel")
+		p.await(showsPause, "a bad kernel")
+		p.press("Resume" + scope.suffix)
+		p.confirm("Resume")
+	}
+
+	p.press("Set the limit…")
+	p.meanwhile("set-max", `{"group":"web","max":0}`)
+	p.fill("max", "2")
+	p.givesUp("Set the limit", "from 1 to 0")
+
+	const hold = `{"group":"web","machine":"web-1","for":"7d","reason":%q}`
+	p.pressIn("web-1", "Hold…")
+	p.meanwhile("hold", fmt.Sprintf(hold, "a migration"))
+	p.fill("reason", "a backup")
+	p.givesUp("Hold", "already has a longer hold")
+	p.pressIn("web-1", "End hold…")
+	p.meanwhile("hold", fmt.Sprintf(hold, "a repair"))
+	p.givesUp("End the hold", "a repair")
+}
+
+func TestRolloutChangesMeanwhile(t *testing.T) {
+	c := start(t, 1)
+	g := &stagedGroup{T: t, store: connect(t, c), name: "web"}
+	g.add(2, 1)
+	g.flush()
+	p := open(t, c.Members[0].ClientURL, "#/rollouts/web")
+
+	p.press("Start…")
+	p.fill("reason", "a new kernel")
+	p.press("Show the machines")
+	p.sees("Reboot 2 machines?")
+	g.add(3, 1)
+	g.flush()
+	p.givesUp("Start", "changed since the preview")
+	p.startRollout("a new kernel", "Reboot 3 machines?")
+
+	p.press("Pause…")
+	p.meanwhile("rollout/pause", `{"reason":"a storm"}`)
+	p.fill("reason", "a flood")
+	p.confirm("Pause")
+	p.await(`document.querySelector("main .panel").innerText.includes("a flood; also paused by")`)
+	p.press("Resume…")
+	p.meanwhile("rollout/resume", `{}`)
+	p.meanwhile("rollout/pause", `{"reason":"a bad kernel"}`)
+	p.givesUp("Resume", "a bad kernel")
+
+	p.pressIn("web-2", "Skip…")
+	p.meanwhile("rollout/skip", `{"machines":["web-2"],"reason":"a broken disk"}`)
+	p.fill("reason", "too slow")
+	p.givesUp("Skip", "has skipped web-2")
+}
+
+func TestHolderLeavesMeanwhile(t *testing.T) {
+	c, ctx := start(t, 1), harness.Context(t)
+	session, err := recipes.NewSession(ctx, connect(t, c), nil)
+	testenv.Must(t, err)
+	defer session.Close()
+	p := open(t, c.Members[0].ClientURL, "#/locks/")
+
+	for button, action := range map[string]string{"Break…": "Take it away", "Ask to release…": "Ask"} {
+		hold, err := recipes.NewMutex(session, "nightly", nil).Lock(ctx)
+		testenv.Must(t, err)
+		p.press(button)
+		testenv.Must(t, hold.Unlock(ctx))
+		p.fill("reason", "it hangs")
+		p.givesUp(action, "holder has already left")
+		p.sees("Nobody holds anything.")
+	}
+}
+
+func TestUsersChangeMeanwhile(t *testing.T) {
+	c, ctx := start(t, 1), harness.Context(t)
+	store := connect(t, c)
+	must := func(_ any, err error) {
+		t.Helper()
+		testenv.Must(t, err)
+	}
+	must(store.UserAdd(ctx, "anna", "secret"))
+	must(store.RoleAdd(ctx, "readers"))
+	p := open(t, c.Members[0].ClientURL, "#/users/")
+
+	p.pressIn("anna", "Delete…")
+	must(store.UserGrantRole(ctx, "anna", "root"))
+	p.givesUp("Delete", "The roles of this user have changed")
+
+	p.pressIn("readers", "Delete…")
+	must(store.UserGrantRole(ctx, "anna", "readers"))
+	p.givesUp("Delete", "The users of this role have changed")
+
+	p.pressIn("anna", "New password…")
+	must(store.UserDelete(ctx, "anna"))
+	p.fill("password", "new")
+	p.fill("again", "new")
+	p.givesUp("Change the password", "This user no longer exists.")
+}
+
+func TestRootCannotBeRemoved(t *testing.T) {
+	c, ctx := startSpec(t, cluster.Spec{Size: 1, NoUsers: true, Flags: []string{"--bcrypt-cost", "4"}}), harness.Context(t)
+	store := connect(t, c)
+	_, err := store.UserAdd(ctx, "root", "secret")
+	testenv.Must(t, err)
+	_, err = store.UserGrantRole(ctx, "root", "root")
+	testenv.Must(t, err)
+	_, err = store.AuthEnable(ctx)
+	testenv.Must(t, err)
+
+	p := openTab(t, c.Members[0].ClientURL, "#/users/")
+	p.signIn("root", "secret")
+	p.pressIn("root", "Delete…")
+	p.givesUp("Delete", "the cluster needs the user root")
+	p.press("Take root from root")
+	p.givesUp("Take it away", "the cluster needs the user root")
+}
+
+// TestReplaceChecksFirst checks that a replacement that cannot be finished leaves the old member in the cluster.
+func TestReplaceChecksFirst(t *testing.T) {
+	c := start(t, 3)
+	old := c.Members[2]
+	store := harness.NewClient(t, c.Members[0].ClientURL)
+	fresh, err := c.Prepare()
+	testenv.Must(t, err)
+	p := open(t, c.Members[0].ClientURL, "#/cluster/")
+	p.sees(allWork)
+
+	old.Kill()
+	p.pressIn(old.Name, "Replace…", "2 of 3 voters answering")
+	p.fill("name", "new")
+	for url, problem := range map[string]string{
+		c.Members[1].PeerURL:       c.Members[1].Name + " has this peer URL",
+		"http://127.0.0.1:0":       "port 0",
+		"http://me@127.0.0.1:2380": "remove user",
+	} {
+		p.fill("url", url)
+		p.isRefused("Replace", problem)
+	}
+
+	testenv.Must(t, old.Start())
+	p.sees(allWork)
+	p.fill("url", fresh.PeerURL)
+	p.givesUp("Replace", old.Name+" answers again")
+
+	p.press("Add a member…")
+	p.fill("name", "learner")
+	p.fill("url", fresh.PeerURL)
+	p.confirm("Add")
+	p.confirm("Close")
+	another, err := c.Prepare()
+	testenv.Must(t, err)
+	p.pressIn(old.Name, "Replace…")
+	p.fill("name", "new")
+	p.fill("url", another.PeerURL)
+	p.fill("sure", old.Name)
+	p.givesUp("Replace", "Promote or remove that one first")
+
+	list, err := store.MemberList(harness.Context(t))
+	testenv.Must(t, err)
+	if len(list.Members) != 4 {
+		t.Errorf("the members are %v, want the three voters and the learner", list.Members)
+	}
+}
