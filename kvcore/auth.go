@@ -79,15 +79,11 @@ func (s *Store) applyAuth(req proto.Message) (proto.Message, error) {
 // assignToken stores a token. It fails if users or roles have changed since the password
 // check, because the password may have changed.
 //
-// A token that is assigned to no user ends. Earlier releases refuse that command, and keep the token until it expires. Tokens are
-// not stored, so the members' data stay equal, and the command needs no new format.
+// Assigning a token to no user ends it, and then fails like the assignment to any unknown user. It must fail, because it does on
+// members of earlier releases, and results are part of the chain. Tokens are not.
 func (s *Store) assignToken(r *coordpb.TokenAssignRequest) (*coordpb.TokenAssignResponse, error) {
-	if len(r.TokenSha256) != len(auth.TokenHash{}) {
-		return nil, fmt.Errorf("%w: hash of %d bytes", ErrMalformed, len(r.TokenSha256))
-	}
-	if r.User == "" {
+	if r.User == "" && len(r.TokenSha256) == len(auth.TokenHash{}) {
 		s.tokens.End(auth.TokenHash(r.TokenSha256))
-		return &coordpb.TokenAssignResponse{}, nil
 	}
 
 	table := s.current.auth
@@ -96,6 +92,8 @@ func (s *Store) assignToken(r *coordpb.TokenAssignRequest) (*coordpb.TokenAssign
 		return nil, err
 	case r.AuthRevision != table.Revision():
 		return nil, auth.ErrOldRevision
+	case len(r.TokenSha256) != len(auth.TokenHash{}):
+		return nil, fmt.Errorf("%w: hash of %d bytes", ErrMalformed, len(r.TokenSha256))
 	}
 	s.tokens.Assign(auth.TokenHash(r.TokenSha256), r.User)
 	return &coordpb.TokenAssignResponse{}, nil

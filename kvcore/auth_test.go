@@ -201,7 +201,7 @@ func TestTokenWithoutAUserEnds(t *testing.T) {
 	ended, other := s.assign("alice", nil), s.assign("alice", nil)
 
 	for range 2 { // the command can be repeated
-		s.want(nil, &coordpb.TokenAssignRequest{TokenSha256: ended[:]})
+		s.want(auth.ErrWrongPassword, &coordpb.TokenAssignRequest{TokenSha256: ended[:]}) // as in earlier releases
 	}
 	if s.knows(ended) || !s.knows(other) {
 		t.Errorf("the ended token is valid: %t, want false; the user's other one: %t, want true", s.knows(ended), s.knows(other))

@@ -5,12 +5,14 @@ package upgrade
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -68,6 +70,30 @@ func TestUsersBesideTheLastRelease(t *testing.T) {
 			harness.CheckLogs(t, c.Members)
 		})
 	}
+}
+
+// TestSignOutBesideTheLastRelease checks that members which end a token and one which keeps it still agree about the store.
+func TestSignOutBesideTheLastRelease(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 3})
+	harness.Upgrade(t, c.Members[0])
+	harness.Upgrade(t, c.Members[1])
+	root, member := harness.NewClient(t, c.Endpoints()...), c.Members[0].ClientURL
+	token, err := cluster.Login(harness.Context(t), member)
+	testenv.Must(t, err)
+
+	request, err := http.NewRequestWithContext(harness.Context(t), http.MethodPost, member+"/console/sign-out", nil)
+	testenv.Must(t, err)
+	request.Header.Set("Authorization", token)
+	response, err := harness.NewHTTPClient(t, &http.Transport{TLSClientConfig: cluster.TLS()}).Do(request)
+	testenv.Must(t, err)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		t.Fatalf("the sign-out has the status %s", response.Status)
+	}
+
+	harness.CheckChains(t, c, root)
+	harness.CheckLogs(t, c.Members)
 }
 
 // TestFleetUpgrade upgrades the voters and observers of a cluster with --join from the last release, one after the other, while

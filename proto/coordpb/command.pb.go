@@ -1404,7 +1404,7 @@ func (x *MemberAddRequest) GetMaxLearners() uint32 {
 }
 
 // TokenAssignRequest publishes a token to all members, so that the client can use any of them. It
-// contains only the hash of the token. Without a user, it ends the token.
+// contains only the hash of the token. Without a user, it ends the token and fails.
 type TokenAssignRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	User        string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`

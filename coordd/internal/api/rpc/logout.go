@@ -38,7 +38,10 @@ func (s *Server) LogOut(ctx context.Context) error {
 	defer cancel()
 	for {
 		_, err := s.Node.ProposeTimed(ctx, &coordpb.TokenAssignRequest{TokenSha256: hash[:]}, TimesOf(ctx))
-		if !errors.Is(err, raftnode.ErrLeaderChanged) { // the command may be lost, and a second one does no harm
+		switch {
+		case isAny(err, auth.ErrWrongPassword, auth.ErrNotEnabled): // the store ends the token, and then finds no user for it
+			return nil
+		case !errors.Is(err, raftnode.ErrLeaderChanged): // after that error, the command may be lost
 			return WireError(WithCause(ctx, err))
 		}
 	}
