@@ -15,6 +15,8 @@ func newCheckVariablesCommand() *cobra.Command {
 		Use:    "__check-variables FILE",
 		Hidden: true,
 		Args:   cobra.ExactArgs(1),
-		RunE:   func(_ *cobra.Command, args []string) error { return config.CheckUnitVariables(args[0], os.Environ()) },
+		RunE: func(_ *cobra.Command, args []string) error {
+			return config.CheckUnitVariables(args[0], "", os.Environ())
+		},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,19 +54,12 @@ func (s *session) followServiceFiles(environ []string) error {
 	}
 	unit := flags.Arg(0)
 	s.serviceName = elected.DefaultName(unit)
-
-	hasLogin := s.namesAccess() || environment.Folder(environ) != ""
-	if hasLogin || flags.Changed("endpoint") {
-		if err := s.checkHolderVariables(unit, environ); err != nil {
-			return err
-		}
+	if s.namesAccess() || environment.Folder(environ) != "" {
+		return s.checkHolderVariables(unit, environ)
 	}
-	if hasLogin {
-		return nil
-	}
-
 	if !flags.Changed("endpoint") {
 		variables := elected.Variables(unit)
+		environ = slices.Concat(environ, variables)
 		if _, err := environment.Set(flags, variablePrefix, variables); err != nil { // those of lead are unknown to the others
 			return err
 		}
@@ -78,16 +72,16 @@ func (s *session) followServiceFiles(environ []string) error {
 	if !s.namesAccess() {
 		s.client.Credentials = elected.Credentials(unit)
 	}
-	return nil
+	return s.checkHolderVariables(unit, environ)
 }
 
-// checkHolderVariables is for a command that takes the variables of a unit's file only from systemd. A holder must not miss one:
-// under another name, it would run the service beside the leader.
+// checkHolderVariables refuses to hold a lease for a unit unless all settings of its file are among the variables in effect.
+// Under another name, the service would run beside the leader.
 func (s *session) checkHolderVariables(unit string, environ []string) error {
 	if name := s.cmd.Name(); name != "lead" && name != "timer" {
 		return nil
 	}
-	return elected.CheckVariables(unit, environ)
+	return elected.CheckVariables(unit, variablePrefix, environ)
 }
 
 var serviceListCommand = command{

@@ -54,6 +54,7 @@ func TestEndsOfUnits(t *testing.T) {
 		{name: "killed-store", of: store, by: []string{"kill", "--signal=KILL"}, again: true},
 		{name: "misconfigured-store", of: store, settings: "COORDD_MAX_TXN_OPS=many\n", isRefused: true, again: true},
 		{name: "exported-setting", of: store, settings: "export COORDD_JOIN=127.0.0.1\n", isRefused: true, again: true},
+		{name: "overridden-setting", of: store, settings: "COORDD_ZONE=a\nCOORDD_ZONE='rack 7'\r\n", by: []string{"stop"}},
 		{name: "byte-order-mark", of: store, settings: "\ufeffCOORDD_JOIN=127.0.0.1\n", isRefused: true, again: true},
 	} {
 		e.check(t, m)

@@ -298,7 +298,7 @@ func (s *services) refuseADroppedSetting() {
 	s.a.WriteFile("/etc/systemd/system/named.service", "[Service]\nExecStart=/bin/sleep infinity\n")
 	s.a.WriteFile("/etc/locksmith/services/named.env", "LOCKSMITHCTL_SECRET_FILE="+secretFile+"\nexport LOCKSMITHCTL_NAME=other\n")
 	s.sh(s.a, "systemctl start --no-block lock-leader@named")
-	s.await(s.a, "journalctl -u lock-leader@named | grep 'named.env:2: systemd ignores this line'")
+	s.await(s.a, "journalctl -u lock-leader@named | grep 'named.env:2: systemd has not taken LOCKSMITHCTL_NAME'")
 	s.sh(s.a, "! systemctl is-active named")
 	s.sh(s.a, "systemctl stop lock-leader@named; systemctl reset-failed; rm /etc/locksmith/services/named.env")
 }

@@ -10,34 +10,46 @@ import (
 )
 
 func TestCheckUnitVariables(t *testing.T) {
-	environ := []string{"COORDD_DATA_DIR=/var/lib/coordd", "COORDD_ZONE=rack-7"}
+	environ := []string{"INVOCATION_ID=1", "COORDD_DATA_DIR=/var/lib/coordd", "COORDD_ZONE=rack-7"}
 	for text, want := range map[string]string{
-		"COORDD_ZONE=rack-7\r\n":                       "",
-		"  COORDD_ZONE = overridden-by-a-drop-in\n":    "",
-		"\ufeff# COORDD_JOIN=s3cret\nCOORDD_ZONE=a\n":  "",
-		"a comment without its sign\n":                 "",
-		"export COORDD_ZONE=rack-7\n":                  "", // it has that value anyway
-		"\ufeffCOORDD_JOIN=s3cret\n":                   "ignores COORDD_JOIN after a byte-order mark",
-		"# members\nexport COORDD_JOIN=s3cret\n":       ":2: systemd ignores this line: write COORDD_JOIN=value",
-		"export COORDD_DATA_DIR=/srv/s3cret\n":         "write COORDD_DATA_DIR=value",
-		"export\tBACKUP_KEEP=s3cret\n":                 "write BACKUP_KEEP=value",
-		"COORDD_JOIN: s3cret\n":                        "write COORDD_JOIN=value",
-		"\u00a0COORDD_JOIN=s3cret\n":                   "write COORDD_JOIN=value",
-		"COORDD_ZONE=rack-7\n\ufeffCOORDD_JOIN=s3cret": "write COORDD_JOIN=value",
-		"COORDD_NAME=s3cret\xe9\n":                     "the value of COORDD_NAME is not UTF-8",
-		"\xff\xfeC\x00O\x00":                           "save it as UTF-8",
+		"COORDD_ZONE=rack-7\r\n":                      "",
+		"  COORDD_ZONE = overridden-by-a-drop-in\n":   "",
+		"\ufeff# COORDD_JOIN=s3cret\nCOORDD_ZONE=a\n": "",
+		"a comment without its sign\n":                "",
+		"export COORDD_ZONE=rack-7\n":                 "", // it has that value anyway
+		"COORDD_ZONE=rack-7\nexport COORDD_ZONE\n":    "",
+		"# a newer systemd \\\nCOORDD_ZONE=rack-7\n":  "",
+		"export OTHER_PROGRAM=s3cret\n":               "",
+
+		"COORDD_JOIN=s3cret\n":                   ":1: systemd has not taken COORDD_JOIN", // for whatever reason
+		"# members\nexport COORDD_JOIN=s3cret\n": ":2: systemd has not taken COORDD_JOIN",
+		"COORDD_JOIN: s3cret\n":                  "COORDD_JOIN",
+		"COORDD_INITIAL-CLUSTER=s3cret\n":        "COORDD_INITIAL-CLUSTER",
+		"\xff\xfeC\x00O\x00":                     "save it as UTF-8",
+
+		// The unit has a default for this variable.
+		"export COORDD_DATA_DIR=/s3cret\n":        "COORDD_DATA_DIR",
+		"\ufeffCOORDD_DATA_DIR=/s3cret\n":         "COORDD_DATA_DIR",
+		"\n\ufeffCOORDD_DATA_DIR=/s3cret":         "COORDD_DATA_DIR",
+		"\u00a0COORDD_DATA_DIR=/s3cret\n":         "COORDD_DATA_DIR",
+		"# old \\\r\nCOORDD_DATA_DIR=/s3cret\r\n": "COORDD_DATA_DIR",
+		"COORDD_DATA_DIR=/s3cret\xe9\n":           "COORDD_DATA_DIR",
+		"COORDD_DATA_DIR /s3cret\n":               "COORDD_DATA_DIR",
 	} {
 		path := filepath.Join(t.TempDir(), "coordd.env")
 		testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 
 		got := ""
-		if err := CheckUnitVariables(path, environ); err != nil {
+		if err := CheckUnitVariables(path, "COORDD_", environ); err != nil {
 			got = err.Error()
 		}
 		if (got == "") != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "s3cret") {
 			t.Errorf("%q: the error is %q, want %q and no value", text, got, want)
 		}
+		if err := CheckUnitVariables(path, "COORDD_", environ[1:]); err != nil {
+			t.Errorf("%q, outside a unit: %v", text, err)
+		}
 	}
 
-	testenv.Must(t, CheckUnitVariables(filepath.Join(t.TempDir(), "missing.env"), nil))
+	testenv.Must(t, CheckUnitVariables(filepath.Join(t.TempDir(), "missing.env"), "", environ))
 }

@@ -32,12 +32,12 @@ func Variables(unit string) []string {
 	return config.ControlVariables(variablesFile(unit))
 }
 
-// CheckVariables returns an error if systemd has dropped a setting of that file.
-func CheckVariables(unit string, environ []string) error {
+// CheckVariables returns an error if a variable of that file has the prefix, and has not arrived in environ.
+func CheckVariables(unit, prefix string, environ []string) error {
 	if !unitname.IsFull(unitname.Full(unit)) {
 		return nil
 	}
-	return config.CheckUnitVariables(variablesFile(unit), environ)
+	return config.CheckUnitVariables(variablesFile(unit), prefix, environ)
 }
 
 func variablesFile(unit string) string { return settingsDir + DefaultName(unit) + ".env" }
