@@ -222,7 +222,10 @@ func (p *grantRequest) granted() bool { return p.holding.revision != 0 }
 // write writes a grant. If something has changed since the decision, p is not granted, and read has new answers to the
 // granter's reads.
 func (p *grantRequest) write(ctx context.Context, g *grant, when clientv3.Cmp, ops ...clientv3.Op) (read []*pb.ResponseOp, err error) {
-	if p.keepsLateGrant && ctx.Err() == nil {
+	if p.keepsLateGrant { // such a grant is either not sent, or awaited
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
 		var stop context.CancelFunc
 		ctx, stop = contexts.WithGrace(ctx)
 		defer stop()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/internal/txn"
 	"github.com/coordd/coordd/recipes/retry"
 )
@@ -29,7 +30,7 @@ func explainDenial(err error, name string) error {
 	if !txn.IsDenied(err) {
 		return err
 	}
-	return fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %q", err, name+"/")
+	return fmt.Errorf("%w; an administrator permits this name with `coordctl credentials grant` and --lock-prefix %s", err, input.ShellWord(name+"/"))
 }
 
 // acquireThroughOutages calls acquire, and again with a new session after each outage.

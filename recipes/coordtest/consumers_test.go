@@ -3,11 +3,17 @@ package coordtest_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
@@ -97,6 +103,44 @@ func TestConsumerOutlastsThoseThatGiveUp(t *testing.T) {
 		_, err := queue.Put(t.Context(), []byte("mail"))
 		testenv.Must(t, err)
 		testenv.Must(t, <-patient)
+	})
+}
+
+func TestClaimThatEndsAfterItsReadDoesNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := coordtest.Start(t)
+		producer, _ := newProducer(t, server)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		// The caller gives up as the answer to its read arrives. A request that is sent afterwards still reaches the store.
+		config := server.NewLine().Config()
+		config.DialOptions = append(config.DialOptions, grpc.WithChainUnaryInterceptor(
+			func(call context.Context, method string, r, answer any, conn *grpc.ClientConn, send grpc.UnaryInvoker, o ...grpc.CallOption) error {
+				err := send(context.WithoutCancel(call), method, r, answer, conn, o...)
+				if strings.Contains(fmt.Sprint(r), "mails") {
+					cancel()
+				}
+				return err
+			}))
+		client, err := clientv3.New(config)
+		testenv.Must(t, err)
+		defer client.Close()
+		session, err := recipes.NewSession(t.Context(), client, nil)
+		testenv.Must(t, err)
+		defer session.Close()
+
+		_, err = producer.Put(t.Context(), []byte("mail"))
+		testenv.Must(t, err)
+		if _, err := recipes.NewQueue(session, "mails", nil).Claim(ctx); !errors.Is(err, context.Canceled) {
+			t.Fatalf("the cancelled Claim returned %v", err)
+		}
+
+		delivery, err := producer.Claim(within(t, time.Minute))
+		testenv.Must(t, err)
+		if delivery.Claims != 1 {
+			t.Errorf("the first delivery has %d claims", delivery.Claims)
+		}
 	})
 }
 
