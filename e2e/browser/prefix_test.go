@@ -36,8 +36,10 @@ func TestDeletePrefix(t *testing.T) {
 	}
 
 	p.visit("#/keys//app/")
-	p.press("Delete these keys…")
+	p.sees("Delete these keys…")
+	eval[any](p, `for (const _ of [1, 2]) [...document.querySelectorAll("button")].find((b) => b.innerText === "Delete these keys…").click()`)
 	p.sees("Delete 1,101 keys that begin with /app/?")
+	p.await(`document.activeElement.name === "number"`)
 	p.sees("and 1,001 more")
 	p.inspect("delete-prefix")
 	p.fill("number", "1100")
@@ -46,6 +48,7 @@ func TestDeletePrefix(t *testing.T) {
 	p.deleteCounted("1,101")
 	p.sees("Deleted 1,101 keys.")
 	p.sees("No key begins like this.")
+	p.await(`!document.querySelector("dialog[open]")`) // the double click has opened only one
 	if got := contents(t, store, "/"); !maps.Equal(got, neighbours) {
 		t.Errorf("the store has %.20q, want %q", got, neighbours)
 	}

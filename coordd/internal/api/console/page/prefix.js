@@ -8,6 +8,8 @@ import {range, removingAll, within} from "./store.js";
 
 const listedKeys = 100;
 
+let isBusy = false; // a second click can come before the dialog covers the button
+
 /**
  * The keys with a prefix at one revision. keys has only the first ones.
  * @typedef {{keys: {key: string}[], count: number, revision: number, isWholeStore: boolean}} Counted
@@ -18,6 +20,9 @@ const listedKeys = 100;
  * @param {string} prefix not empty
  */
 export async function deletePrefix(prefix) {
+  if (isBusy) return;
+  isBusy = true;
+
   try {
     for (let isRecount = false; ; isRecount = true) {
       const counted = await countKeys(prefix);
@@ -28,6 +33,8 @@ export async function deletePrefix(prefix) {
     }
   } catch (error) {
     say(`Nothing was deleted, because the keys cannot be counted: ${/** @type {Error} */ (error).message}`);
+  } finally {
+    isBusy = false;
   }
 }
 
@@ -74,7 +81,7 @@ async function confirmAndDelete(prefix, counted, isRecount) {
   await ask({
     title: `Delete ${many(counted.count, "key that begins", "keys that begin")} with ${name(prefix)}?`, action: "Delete", danger: true,
     text: describeKeys(counted, isRecount),
-    fields: {number: {label: "To confirm, type the number of keys", inputmode: "numeric", required: true}},
+    fields: {number: {label: "To confirm, type the number of keys", inputmode: "numeric", required: true, autofocus: true}},
     run,
   });
   return hasChanged;
