@@ -61,7 +61,7 @@ plan.`,
 				return result{}, err
 			}
 
-			r.noteOthersPause(was.Pause)
+			r.noteEndedPause(was.Pause)
 			r.remark(was.Remarks)
 			what := r.scopeName()
 			if !was.HasEffect() {
@@ -75,9 +75,9 @@ plan.`,
 	}
 }
 
-// noteOthersPause says who began the pause that a command ends, unless its own user did. pause may be nil.
-func (r request) noteOthersPause(pause *slots.Pause) {
-	if pause != nil && pause.By != r.actions().By {
+// noteEndedPause names the pause that a command ends. Even one by the same user can be a colleague's, or include one. pause may be nil.
+func (r request) noteEndedPause(pause *slots.Pause) {
+	if pause != nil {
 		r.note(line.Printable("It was paused " + pause.Origin()))
 	}
 }

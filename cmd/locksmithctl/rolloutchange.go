@@ -64,7 +64,7 @@ var rolloutResumeCommand = command{
 			return result{}, err
 		}
 
-		r.noteOthersPause(record.Pause())
+		r.noteEndedPause(record.Pause())
 		return r.did(resumed, "Would resume", "Resumed", rolloutName(record)+"."), nil
 	},
 }

@@ -23,6 +23,7 @@ func TestJoinKeepsBothReasons(t *testing.T) {
 		{storm, "bob", "", "also paused by ann: a storm"},
 		{storm, "ann", "a flood", both.Reason}, // several people may use one account
 		{storm, "ann", "a storm", "a storm"},
+		{storm, "ann", "a st", "a st; also paused by ann: a storm"},
 		{both, "bob", "a flood", both.Reason},
 		{&Pause{By: breakerName, Reason: "no network"}, "bob", "a repair", "a repair; also paused by circuit breaker: no network"},
 	} {

@@ -196,7 +196,8 @@ func (p Pause) Join(earlier *Pause) Pause {
 	}
 
 	// A command that is repeated has nothing to add.
-	if earlier.By == p.By && strings.HasPrefix(earlier.Reason, p.Reason) {
+	hasReason := p.Reason == "" || strings.HasPrefix(earlier.Reason+"; ", p.Reason+"; ")
+	if earlier.By == p.By && hasReason {
 		p.Reason = earlier.Reason
 		return p
 	}
