@@ -5,10 +5,12 @@ import (
 	"io"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -94,6 +96,14 @@ func TestRolloutChangesMeanwhile(t *testing.T) {
 	g.add(3, 1)
 	g.flush()
 	p.givesUp("Start", "changed since the preview")
+
+	p.press("Start…")
+	p.meanwhile("pause", `{"group":"web","reason":"a preview"}`)
+	p.fill("reason", "a new kernel")
+	p.press("Show the machines")
+	p.sees("Reboot 3 machines?")
+	p.meanwhile("resume", `{"group":"web"}`)
+	p.givesUp("Start", "stopped or resumed meanwhile")
 	p.startRollout("a new kernel", "Reboot 3 machines?")
 
 	p.press("Pause…")
@@ -109,7 +119,78 @@ func TestRolloutChangesMeanwhile(t *testing.T) {
 	p.pressIn("web-2", "Skip…")
 	p.meanwhile("rollout/skip", `{"machines":["web-2"],"reason":"a broken disk"}`)
 	p.fill("reason", "too slow")
-	p.givesUp("Skip", "has skipped web-2")
+	p.givesUp("Skip", "its state is now “skipped”")
+
+	p.press("Cancel…")
+	p.meanwhile("rollout/pause", `{"reason":"nothing may reboot"}`)
+	p.fill("reason", "not needed")
+	p.givesUp("Cancel the rollout", "has paused or resumed")
+
+	g.backdate(time.Now().Add(-10 * time.Minute))
+	g.flush()
+	p.pressIn("web-0", "Skip…")
+	p.fill("reason", "too slow")
+	g.reboot(0, time.Now().Add(-2*time.Minute), 3, "failed", "does not come back healthy")
+	g.flush()
+	p.givesUp("Skip", "its state is now “failed”")
+}
+
+func TestMachinesChangeMeanwhile(t *testing.T) {
+	c, ctx := start(t, 1), harness.Context(t)
+	g := &stagedGroup{T: t, store: connect(t, c), name: "web"}
+	g.add(2, 1)
+	g.flush()
+	group, err := slots.NewGroup(g.store, slots.DefaultPrefix, "web")
+	testenv.Must(t, err)
+	slot, err := group.Acquire(ctx, slots.Record{ID: "web-0", Hostname: "web-0", BootID: "a"})
+	testenv.Must(t, err)
+	enter := func(phases ...slots.Phase) {
+		for _, phase := range phases {
+			testenv.Must(t, slot.SetPhase(ctx, phase, "a", ""))
+		}
+	}
+	enter(slots.Draining, slots.Updating, slots.Verifying)
+	testenv.Must(t, group.Pause(ctx, slots.Pause{By: "ann", Reason: "lunch", Since: time.Now()}))
+	p := open(t, c.Members[0].ClientURL, "#/reboots/web")
+
+	// The circuit breaker counts a failure that the operator has not seen.
+	p.press("Resume…")
+	p.sees("Paused since")
+	testenv.Must(t, slot.Fail(ctx, "the update has failed", time.Now()))
+	p.givesUp("Resume", "Machines have failed")
+	p.sees("the update has failed")
+	testenv.Must(t, group.Resume(ctx, "ann", time.Now()))
+
+	// A retry keeps the slot and its fence.
+	p.press("Unlock…")
+	p.fill("reason", "it is back")
+	testenv.Must(t, slot.Redo(ctx))
+	enter(slots.Draining, slots.Updating, slots.Rebooting)
+	p.givesUp("Unlock", "web-0 has changed meanwhile")
+
+	// A missing machine returns unhealthy.
+	for _, part := range []string{"machines", "missing"} {
+		g.put("locksmith/"+part+"/web/lost/lost", map[string]any{"hostname": "lost", "seen": time.Now()})
+	}
+	g.flush()
+	p.pressIn("lost", "Forget…")
+	p.fill("reason", "scrapped")
+	lease, err := g.store.Grant(ctx, 600)
+	testenv.Must(t, err)
+	testenv.Must(t, group.Report(ctx, lease.ID, slots.Status{ID: "lost", Hostname: "lost", State: "idle", Unhealthy: true, Since: time.Now()}))
+	p.givesUp("Forget", "lost has changed meanwhile")
+}
+
+func TestRemoveNoticesAnotherFailure(t *testing.T) {
+	c := start(t, 5)
+	p := open(t, c.Members[0].ClientURL, "#/cluster/")
+	p.awaitRows(memberRows{answering: 5})
+	p.pressIn(c.Members[4].Name, "Remove…")
+	p.fill("sure", c.Members[4].Name)
+
+	c.Members[3].Kill()
+	p.awaitRows(memberRows{answering: 4, silent: 1})
+	p.givesUp("Remove", "A voter has come, gone, failed or returned")
 }
 
 func TestHolderLeavesMeanwhile(t *testing.T) {
@@ -185,10 +266,12 @@ func TestReplaceChecksFirst(t *testing.T) {
 	p.sees(allWork)
 
 	old.Kill()
-	p.pressIn(old.Name, "Replace…", "2 of 3 voters answering")
+	p.awaitRows(memberRows{answering: 2, silent: 1})
+	p.pressIn(old.Name, "Replace…")
 	p.fill("name", "new")
 	for url, problem := range map[string]string{
 		c.Members[1].PeerURL:       c.Members[1].Name + " has this peer URL",
+		"http://127.0.0.1:2380":    "use TLS",
 		"http://127.0.0.1:0":       "port 0",
 		"http://me@127.0.0.1:2380": "remove user",
 	} {
@@ -197,7 +280,7 @@ func TestReplaceChecksFirst(t *testing.T) {
 	}
 
 	testenv.Must(t, old.Start())
-	p.sees(allWork)
+	p.awaitRows(memberRows{answering: 3})
 	p.fill("url", fresh.PeerURL)
 	p.givesUp("Replace", old.Name+" answers again")
 
@@ -208,6 +291,7 @@ func TestReplaceChecksFirst(t *testing.T) {
 	p.confirm("Close")
 	another, err := c.Prepare()
 	testenv.Must(t, err)
+	p.awaitRows(memberRows{answering: 3, silent: 1, learners: 1})
 	p.pressIn(old.Name, "Replace…")
 	p.fill("name", "new")
 	p.fill("url", another.PeerURL)

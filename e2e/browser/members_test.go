@@ -168,6 +168,7 @@ func TestChangeMembers(t *testing.T) {
 	}
 	p.seesProblem("member_down", "Member "+dead.Name)
 	const onlyDead = "2 of 3 voters answering"
+	p.awaitRows(memberRows{answering: 2, silent: 1})
 	p.pressIn(c.Members[1].Name, "Remove…", onlyDead)
 	p.fill("sure", c.Members[1].Name)
 	p.press("Remove")
@@ -197,6 +198,7 @@ func TestChangeMembers(t *testing.T) {
 		t.Errorf("after %s has replaced %s, a page that was open links to %q", fresh.Name, dead.Name, links)
 	}
 
+	p.awaitRows(memberRows{answering: 3})
 	p.pressIn(fresh.Name, "Remove…", allWork)
 	p.fill("sure", c.Members[1].Name)
 	p.press("Remove")
@@ -222,6 +224,17 @@ func TestChangeMembers(t *testing.T) {
 	if want := map[string]bool{c.Members[0].Name: false, c.Members[1].Name: false, "": true}; !maps.Equal(got, want) {
 		t.Errorf("the members, and whether they are learners: %v, want %v", got, want)
 	}
+}
+
+// memberRows counts rows of the table of members. Learners also count as answering or silent.
+type memberRows struct{ answering, silent, learners int }
+
+// awaitRows waits for the table of members. A question about a member rests on that table, which can lag behind the summary.
+func (p *page) awaitRows(want memberRows) {
+	p.Helper()
+	p.await(`document.querySelectorAll("th .dot.good").length === $1 && document.querySelectorAll("th .dot.bad").length === $2 &&
+		[...document.querySelectorAll("th .tag")].filter((tag) => tag.innerText.includes("learner")).length === $3`,
+		want.answering, want.silent, want.learners)
 }
 
 // leader returns the member that leads.

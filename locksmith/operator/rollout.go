@@ -138,9 +138,6 @@ func (a *Actions) Retry(ctx context.Context, r *rollout.Rollout, names []string)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.Seen.checkAttempt(machines); err != nil {
-		return nil, err
-	}
 	c := changeOf(r, machines)
 	if now := time.Now(); v.Ended(now) != "" {
 		c.Warnings = []string{"the rollout is over, so the machines try again only in the next update. To start one now, run: " +
@@ -168,9 +165,6 @@ func (a *Actions) Skip(ctx context.Context, r *rollout.Rollout, names []string, 
 	}
 	machines, err := v.Named(names...)
 	if err != nil {
-		return nil, err
-	}
-	if err := a.Seen.checkAttempt(machines); err != nil {
 		return nil, err
 	}
 	c := changeOf(r, machines)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -13,10 +12,9 @@ import (
 //
 // A pause has no such condition, because it must never fail for that reason: see [slots.Pause.Join].
 type Seen struct {
-	Since   *time.Time // of the pause or the hold to end
-	Max     *int       // the limit to change
-	Attempt int        // of the machines to retry or skip, which were not skipped
-	NoHold  bool       // the machine to hold had no hold. One that ends earlier than the new one is replaced nevertheless
+	Since  *time.Time // of the pause or the hold to end
+	Max    *int       // the limit to change
+	NoHold bool       // the machine to hold had no hold. One that ends earlier than the new one is replaced nevertheless
 }
 
 // ChangedError says that an action was refused because somebody else was faster.
@@ -80,21 +78,4 @@ func (s Seen) checkMax(current, wanted int) error {
 		return nil
 	}
 	return changed("somebody has changed the limit from %d to %d", *s.Max, current)
-}
-
-// checkAttempt refuses machines that somebody else has retried or skipped.
-func (s Seen) checkAttempt(machines []rollout.Machine) error {
-	if s.Attempt == 0 {
-		return nil
-	}
-
-	for _, m := range machines {
-		if m.Skipped != nil {
-			return changed("%s has skipped %s", m.Skipped.By, m.Name())
-		}
-		if m.Attempt != s.Attempt {
-			return changed("somebody has retried %s", m.Name())
-		}
-	}
-	return nil
 }

@@ -90,8 +90,8 @@ var routes = map[string]route{
 	"rollout/pause":  {"POST", "group id reason dry_run", (*request).pauseRollout},
 	"rollout/resume": {"POST", "group id since dry_run", (*request).resumeRollout},
 	"rollout/cancel": {"POST", "group id reason dry_run", (*request).cancelRollout},
-	"rollout/retry":  {"POST", "group id machines attempt dry_run", (*request).retry},
-	"rollout/skip":   {"POST", "group id machines reason attempt dry_run", (*request).skip},
+	"rollout/retry":  {"POST", "group id machines dry_run", (*request).retry},
+	"rollout/skip":   {"POST", "group id machines reason dry_run", (*request).skip},
 }
 
 // Patterns returns the patterns of all routes for http.ServeMux.

@@ -58,7 +58,6 @@ var meanings = map[string]string{
 		"If there is another one, the answer is 409",
 	"old_max":     "changes the limit only if it is still this one, or if the new one is 0. Otherwise the answer is 409",
 	"keep_longer": "with `true`, the answer is 409 if the machine has a hold that ends later than the new one",
-	"attempt":     "changes the machines only if they are still at this `attempt`, and not skipped. Otherwise the answer is 409",
 	"selection":   "starts the rollout only if it has the same machines as the dry run that answered with this `selection`",
 
 	"for":           "says how long the hold lasts, such as `7d`",

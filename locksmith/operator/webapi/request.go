@@ -43,10 +43,9 @@ type request struct {
 
 // seenFields say what the client saw when it chose an action. They are those of [operator.Seen].
 type seenFields struct {
-	Since   *time.Time `json:"since"`
-	Max     *int       `json:"old_max"`
-	Attempt int        `json:"attempt"`
-	NoHold  bool       `json:"keep_longer"`
+	Since  *time.Time `json:"since"`
+	Max    *int       `json:"old_max"`
+	NoHold bool       `json:"keep_longer"`
 }
 
 // parse reads a request and rejects fields that are not allowed.

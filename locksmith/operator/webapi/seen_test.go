@@ -97,12 +97,4 @@ func TestChangesOfARolloutApplyOnlyToWhatWasSeen(t *testing.T) {
 	m.do(t,
 		step{since("rollout/resume", group, first.Paused.At), http.StatusConflict, "a flood"},
 		step{since("rollout/resume", group, joined.Paused.At), http.StatusOK, id})
-
-	_, err = m.client.Put(t.Context(), "locksmith/rollouts/"+id+"/progress/web-1/web-1", `{"attempt":1,"state":"failed"}`)
-	testenv.Must(t, err)
-	m.do(t,
-		step{`rollout/retry {"machines":["web-1"],"attempt":1}`, http.StatusOK, ""},
-		step{`rollout/skip {"machines":["web-1"],"attempt":1}`, http.StatusConflict, "somebody has retried web-1"},
-		step{`rollout/skip {"machines":["web-1"],"attempt":2}`, http.StatusOK, ""},
-		step{`rollout/retry {"machines":["web-1"],"attempt":2}`, http.StatusConflict, "has skipped web-1"})
 }

@@ -7,6 +7,7 @@ import {el} from "./dom.js";
 import {readPeerURL} from "./fields.js";
 import {many} from "./format.js";
 import {explain} from "./refusals.js";
+import {requireUnchanged} from "./seen.js";
 import {quoted} from "./state.js";
 
 const newMember = {
@@ -23,6 +24,10 @@ function validate({name, url}, members) {
 
   const owner = members.find(({peerURLs}) => peerURLs?.includes(url));
   if (owner) throw new Error(`${owner.name ? label(owner.name) : "Another member"} has this peer URL. Choose another one.`);
+
+  const schemeOf = (text) => text.split(":")[0];
+  const schemes = members.flatMap(({peerURLs = []}) => peerURLs.map(schemeOf));
+  if (schemeOf(url) === "http" && schemes.includes("https") && !schemes.includes("http")) throw new Error("The other members use TLS, so begin the peer URL with https://.");
 }
 
 // reconfigure asks again for a while: the cluster refuses changes for about five seconds after a member has come or gone,
@@ -92,11 +97,11 @@ const confirmation = ({name, answered}) => answered && {sure: {label: `It still 
 // confirm checks that a member may be removed, and that what the question says of it still holds. It returns the voters that stay.
 async function confirm({sure}, m, cluster) {
   const {members} = await first("coord.v1/members/observe");
-  const idsOf = (voters) => voters.map(({id}) => id).sort().join();
   const voters = members.filter(({is_learner: learner}) => !learner);
-  const again = "Nothing was changed. Close this question, and look again.";
-  if (idsOf(voters) !== idsOf(cluster.members.filter(({learner}) => !learner))) throw new Error(`The voters have changed. ${again}`);
-  if (!m.answered && members.some(({id, answered}) => id === m.id && answered)) throw new Error(`${m.name} answers again. ${again}`);
+  const shown = cluster.members.filter(({learner}) => !learner);
+  const answering = (some) => some.map(({id, answered}) => `${id} ${Boolean(answered)}`).sort();
+  requireUnchanged(m, members.find(({id}) => id === m.id), ({answered}) => Boolean(answered), `${m.name} ${m.answered ? "no longer answers" : "answers again"}`);
+  requireUnchanged(shown, voters, answering, "A voter has come, gone, failed or returned meanwhile");
 
   const staying = voters.filter(({id}) => id !== m.id);
   if (spareOf(staying) < 0) throw new Error("Start or remove the silent members first.");

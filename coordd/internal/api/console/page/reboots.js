@@ -12,6 +12,7 @@ import {findings, inGroup, mostOnScreen, problemsOn} from "./problems.js";
 import {start} from "./rollouts.js";
 import {link} from "./route.js";
 import {operatorRole, rebootKeys} from "./reserved.js";
+import {requireUnchanged} from "./seen.js";
 import {begin, load, orRole, toRead} from "./state.js";
 import {term} from "./terms.js";
 import {nameOf} from "./timeline.js";
@@ -206,8 +207,8 @@ function list(history) {
 
 function actions(group, plan) {
   return el("div", {class: "actions"},
-    plan.standing?.pause ? button("Resume…", () => resume(group, false, plan.standing.pause), "primary") : button("Pause…", () => pause(group, false)),
-    plan.cluster?.standing?.pause ? button("Resume the cluster…", () => resume(group, true, plan.cluster.standing.pause), "primary") : button("Pause the cluster…", () => pause(group, true)),
+    plan.standing?.pause ? button("Resume…", () => resume(group, false, plan.standing), "primary") : button("Pause…", () => pause(group, false)),
+    plan.cluster?.standing?.pause ? button("Resume the cluster…", () => resume(group, true, plan.cluster.standing), "primary") : button("Pause the cluster…", () => pause(group, true)),
     button("Set the limit…", () => setLimit(group, limitOf(plan))));
 }
 
@@ -243,8 +244,16 @@ const changing = (group, what, request, isDone, news) => (fields, {change}) => c
 
 const reasonField = {label: "Reason", required: true, maxlength: 300};
 const scopeOf = (group, isCluster) => isCluster ? {cluster: true} : {group};
-const pauseIn = (plan, isCluster) => (isCluster ? plan.cluster : plan)?.standing?.pause;
+const standingIn = (plan, isCluster) => (isCluster ? plan.cluster : plan)?.standing;
+const pauseIn = (plan, isCluster) => standingIn(plan, isCluster)?.pause;
 const machineIn = ({machines: all = []}, m) => all.find(({id, hostname}) => id === m.id && hostname === m.hostname);
+
+// requireSameMachine refuses an action on a machine whose standing or slot has changed.
+async function requireSameMachine(group, shown) {
+  const factsOf = (m) => [isAbsent(m) || m.standing, {...m.record, note: "", refused: null}];
+  const current = machineIn(await planOf(group, shown.id), shown);
+  requireUnchanged(shown, current, factsOf, `The state of ${nameOf(shown)} has changed meanwhile`);
+}
 
 const pause = (group, isCluster) => ask({
   title: `Pause reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Pause", fields: {reason: reasonField},
@@ -257,12 +266,19 @@ const pause = (group, isCluster) => ask({
 export const origin = (what, {by, reason, since: began}) =>
   el("p", {}, `${what} since ${moment(began)}, by `, el("bdi", {}, by), reason && [": ", el("bdi", {}, reason)]);
 
+// A resume also resets the circuit breaker, which goes on counting during a pause.
 const resume = (group, isCluster, shown) => ask({
   title: `Resume reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Resume",
-  text: [origin("Paused", shown),
+  text: [origin("Paused", shown.pause),
+    shown.failures > 0 && el("p", {class: "warn"}, `${many(shown.failures, "machine has", "machines have")} failed in a row. This resets that count.`),
     `The next machine may reboot at once, unless ${isCluster ? "its group has a pause of its own" : "the whole cluster is paused"}.`],
-  run: changing(group, "resume", {...scopeOf(group, isCluster), since: shown.since}, (plan) => !pauseIn(plan, isCluster),
-    (plan) => stopOf(plan) ? `The pause of the ${isCluster ? "cluster" : "group"} has ended.` : `Reboots of ${label(group)} continue.`),
+  async run(fields, question) {
+    const current = standingIn(await planOf(group), isCluster) ?? {};
+    requireUnchanged(shown, current, ({failures = 0}) => failures, "Machines have failed or come back meanwhile");
+
+    return changing(group, "resume", {...scopeOf(group, isCluster), since: shown.pause.since}, (plan) => !pauseIn(plan, isCluster),
+      (plan) => stopOf(plan) ? `The pause of the ${isCluster ? "cluster" : "group"} has ended.` : `Reboots of ${label(group)} continue.`)(fields, question);
+  },
 });
 
 const readLimit = (text) => readCount(text).then(({value, says}) => ({value: Number(value), says}));
@@ -278,9 +294,12 @@ const unlock = (group, m, next) => ask({
   text: [m.phase === "updating" && el("p", {class: "warn"}, "This does not stop the update. The machine may be out of service together with the next one."),
     next && el("p", {class: "warn"}, el("bdi", {}, nameOf(next)), " is first in the queue, and may meet the same fault."),
     "Another machine may reboot then. Do this only if this one is back, or will not come back."],
-  run: changing(group, "unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence},
-    (plan) => machineIn(plan, m)?.record?.fence !== m.record?.fence,
-    (plan) => machineIn(plan, m)?.record ? `${nameOf(m)} has lost that slot, and has another one.` : `${nameOf(m)} has no slot.`),
+  async run(fields, question) {
+    await requireSameMachine(group, m);
+    return changing(group, "unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence},
+      (plan) => machineIn(plan, m)?.record?.fence !== m.record?.fence,
+      (plan) => machineIn(plan, m)?.record ? `${nameOf(m)} has lost that slot, and has another one.` : `${nameOf(m)} has no slot.`)(fields, question);
+  },
 });
 
 // holdButton puts a machine on hold, or ends its hold.
@@ -303,6 +322,7 @@ const forget = (group, m) => ask({
   title: `Forget ${nameOf(m)}?`, action: "Forget", danger: true, fields: {reason: reasonField},
   text: "No other machine waits for it then. If its agent returns, it is listed again.",
   async run(fields, question) {
+    await requireSameMachine(group, m);
     const hasClone = (await planOf(group, m.id)).machines.some(({id, hostname}) => id === m.id && hostname !== m.hostname);
     return changing(group, "forget", {group, machine: hasClone ? m.hostname : m.id}, (plan) => !machineIn(plan, m),
       (plan) => machineIn(plan, m) ? `${nameOf(m)} is listed again.` : "The machine is forgotten.")(fields, question);

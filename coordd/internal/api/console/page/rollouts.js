@@ -12,6 +12,7 @@ import {findings, inGroup, problemsOn} from "./problems.js";
 import {awaitsCancel, holdButton, origin, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {operatorRole, rebootKeys, rolloutKeys} from "./reserved.js";
+import {requireUnchanged} from "./seen.js";
 import {begin, empty, load, orRole, quoted, toRead} from "./state.js";
 import {term} from "./terms.js";
 import {nameOf, timeline} from "./timeline.js";
@@ -68,14 +69,20 @@ export function show(main, {place, options}) {
   }
 
   // changing returns the run of a question that changes a rollout. isDone gets its status and the answers.
-  const changing = (route, request, isDone, done) => (fields, {change}) => change({
-    send: () => call(`locksmith/v1/rollout/${route}`, {group, ...request, ...fields}),
-    check: async () => isDone(await statusOf(request.id, request.machines?.[0]), fields),
-    news: () => {
-      chosen.reload();
-      return news(request.id, done);
-    },
-  });
+  // requireSame, if there is one, gets the status before the change.
+  const changing = (route, request, isDone, done, requireSame) => async (fields, {change}) => {
+    const readStatus = () => statusOf(request.id, request.machines?.[0]);
+    if (requireSame) requireSame(await readStatus());
+
+    return change({
+      send: () => call(`locksmith/v1/rollout/${route}`, {group, ...request, ...fields}),
+      check: async () => isDone(await readStatus(), fields),
+      news: () => {
+        chosen.reload();
+        return news(request.id, done);
+      },
+    });
+  };
 
   function showProblems() {
     most.problems = Infinity;
@@ -211,7 +218,8 @@ async function news(id, done = "") {
 }
 
 function actions(group, r, changing) {
-  const whole = (route, isDone, question) => () => ask({...question, run: changing(route, {id: r.id}, isDone)});
+  const whole = (route, isDone, question, requireSame) => () => ask({...question, run: changing(route, {id: r.id}, isDone, undefined, requireSame)});
+  const requireSamePause = (current) => requireUnchanged(r, current, ({paused}) => paused, `Somebody has paused or resumed this ${nounOf(r)} meanwhile`);
   const noun = nounOf(r);
   const begun = r?.update ? "An update that runs is not interrupted. Machines that are down come back as usual." : "Those that are down come back as usual.";
   const pause = whole("pause", ({paused}, {reason}) => paused?.reason?.startsWith(reason), {
@@ -226,7 +234,7 @@ function actions(group, r, changing) {
   const cancel = whole("cancel", ({canceled}) => canceled, {
     title: `Cancel this ${noun}?`, action: `Cancel the ${noun}`, danger: true, fields: {reason: reasonField},
     text: `No further machine begins, and this cannot be undone. ${begun} Those with a request of their own may reboot.`,
-  });
+  }, requireSamePause);
   return el("div", {class: "actions"},
     r && !r.ended && [r.state === "paused" ? button("Resume…", resume, "primary") : button("Pause…", pause), button("Cancel…", cancel, "danger")],
     r && awaitsCancel(r) && button("Cancel…", cancel, "danger"),
@@ -234,9 +242,15 @@ function actions(group, r, changing) {
 }
 
 function machineActions(r, m, changing) {
+  const find = ({targets}) => targets.find(({name}) => name === m.name);
+  function requireSame(status) {
+    const current = find(status);
+    requireUnchanged(m, current, ({state, attempt}) => [state, attempt], `${nameOf(m)} has changed meanwhile, and its state is now “${current?.state}”`);
+  }
+
   const about = (route, isDone, done, question) => () => ask({
     ...question,
-    run: changing(route, {id: r.id, machines: [m.name], attempt: m.attempt}, ({targets}) => targets.some((now) => now.name === m.name && isDone(now)), done),
+    run: changing(route, {id: r.id, machines: [m.name]}, (status) => Boolean(find(status)) && isDone(find(status)), done, requireSame),
   });
   const retry = about("retry", ({attempt}) => attempt > m.attempt, `${nameOf(m)} gets another attempt.`, {
     title: `Try ${r.update ? "the update of " : ""}${nameOf(m)} again?`, action: "Retry", text: "It may begin at once.",
@@ -265,6 +279,7 @@ export async function start(group, {needed} = {}) {
   const listed = () => call("locksmith/v1/rollout/list", {group});
   let request;
   let preview;
+  let plan; // of the group, at the time of the preview
   let earlier; // IDs of the group's rollouts
   const isChosen = await ask({
     title: `Start a rollout in ${label(group)}`, action: "Show the machines",
@@ -280,6 +295,7 @@ export async function start(group, {needed} = {}) {
     async run(fields) {
       request = requestOf(group, fields);
       preview = await call("locksmith/v1/rollout/start", {...request, dry_run: true, limit: mostListed});
+      plan = await planOf(group);
       earlier = (await listed()).map(({id}) => id);
     },
   });
@@ -293,6 +309,7 @@ export async function start(group, {needed} = {}) {
       ...remarksOf(preview),
       ...(preview.problems ?? []).slice(0, 5).map((p) => el("p", {class: "warn"}, el("bdi", {}, `${p.id ? nameOf(p) : "The group"}: ${p.why}`)))],
     async run(_, {signal, change}) {
+      requireUnchanged(plan, await planOf(group), (one) => Boolean(stopOf(one)), "The reboots of this group have been stopped or resumed meanwhile");
       const {id} = await change({
         send: () => call("locksmith/v1/rollout/start", {...request, selection: preview.selection}),
         check: async () => (await listed()).find((r) => !earlier.includes(r.id) && r.reason === preview.reason),
