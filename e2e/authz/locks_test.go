@@ -242,7 +242,7 @@ func TestCredentialsOfTheEnvironment(t *testing.T) {
 	if client.Username != "shop" {
 		t.Errorf("recipes.Connect has logged in as %q", client.Username)
 	}
-	if err := recipes.WithLock(harness.Context(t), client, "bank", nil); err == nil || !strings.Contains(err.Error(), `--lock-prefix "bank/"`) {
+	if err := recipes.WithLock(harness.Context(t), client, "bank", nil); err == nil || !strings.Contains(err.Error(), "--lock-prefix bank/") {
 		t.Errorf("a lock of others: %v, want a refusal that names the grant", err)
 	}
 	for _, args := range [][]string{{"lock", "shop/a", "true"}, {"--endpoints", s.Members[0].ClientURL, "lock", "shop/a", "true"}, append(s.AsRoot(), "user", "list")} {

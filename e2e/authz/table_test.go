@@ -119,7 +119,7 @@ var table = []row{
 	{"coord.v1.Places/Observe", `{}`, anyUser}, // each user sees only what it may read
 	{"coord.v1.Jobs/List", `{}`, anyUser},
 	{"coord.v1.Places/Break", `{"key": </coordd/locks/gone/q/w/0123456789abcdef0123456789abcdef>, "create_revision": 1, "reason": "stuck"}`,
-		keysOfLocks.failing("deleted")},
+		keysOfLocks.failing("has already left")},
 	{"coord.v1.History/Changes", `{"key": </a/x>}`, keysOfA},
 	{"coord.v1.History/Moment", `{"time_millis": 99999999999999}`, anyUser},
 	{"coord.v1.Recovery/Restore", `{"key": </a/>, "range_end": </a0>, "dry_run": true}`, keysOfA},

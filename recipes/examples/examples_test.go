@@ -58,7 +58,7 @@ func TestShareWithTheLeastCredentials(t *testing.T) {
 
 	work := func(context.Context, int, fence.Token) error { return nil }
 	testenv.Must(t, recipes.Share(t.Context(), client, "mail", 4, work))
-	if err := recipes.Share(t.Context(), client, "post", 4, work); err == nil || !strings.Contains(err.Error(), `--lock-prefix "post/"`) {
+	if err := recipes.Share(t.Context(), client, "post", 4, work); err == nil || !strings.Contains(err.Error(), "--lock-prefix post/") {
 		t.Errorf("for a name that is not permitted, the error is %v", err)
 	}
 }
