@@ -168,6 +168,13 @@ func TestMachinesChangeMeanwhile(t *testing.T) {
 	enter(slots.Draining, slots.Updating, slots.Rebooting)
 	p.givesUp("Unlock", "web-0 has changed meanwhile")
 
+	// A message of the holder is no conflict.
+	p = open(t, c.Members[0].ClientURL, "#/reboots/web")
+	p.press("Unlock…")
+	p.fill("reason", "it is lost")
+	testenv.Must(t, slot.SetPhase(ctx, slots.Rebooting, "a", "logind is slow"))
+	p.confirm("Unlock")
+
 	// A missing machine returns unhealthy.
 	for _, part := range []string{"machines", "missing"} {
 		g.put("locksmith/"+part+"/web/lost/lost", map[string]any{"hostname": "lost", "seen": time.Now()})

@@ -250,7 +250,7 @@ const machineIn = ({machines: all = []}, m) => all.find(({id, hostname}) => id =
 
 // requireSameMachine refuses an action on a machine whose standing or slot has changed.
 async function requireSameMachine(group, shown) {
-  const factsOf = (m) => [isAbsent(m) || m.standing, {...m.record, note: "", refused: null}];
+  const factsOf = (m) => [isAbsent(m) || m.standing, {...m.record, note: undefined, refused: undefined}];
   const current = machineIn(await planOf(group, shown.id), shown);
   requireUnchanged(shown, current, factsOf, `The state of ${nameOf(shown)} has changed meanwhile`);
 }
