@@ -244,7 +244,7 @@ func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
 	if err := cfg.checkSecretFlag(flags); err != nil {
 		return nil, err
 	}
-	for _, prefix := range []string{"COORDD_", "ETCD_"} { // the first takes precedence; 'member add' prints etcd's names
+	for _, prefix := range variablePrefixes {
 		more, err := environment.Set(flags, prefix, os.Environ())
 		if err != nil {
 			return nil, err

@@ -2,11 +2,18 @@ package main
 
 import (
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/locksmith/config"
 )
+
+// variablePrefixes begin the variables that set flags. The first takes precedence; 'member add' prints etcd's names.
+var variablePrefixes = []string{"COORDD_", "ETCD_"}
 
 // newCheckVariablesCommand returns the hidden command that our units run before their program. They run it as root, because only
 // systemd has to be able to read their file of variables.
@@ -15,8 +22,18 @@ func newCheckVariablesCommand() *cobra.Command {
 		Use:    "__check-variables FILE",
 		Hidden: true,
 		Args:   cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return config.CheckUnitVariables(args[0], "", os.Environ())
+		RunE: func(cmd *cobra.Command, args []string) error {
+			isSetting := func(name string) bool { return isMemberVariable(cmd.Root().Flags(), name) || isBackupVariable(name) }
+			return config.CheckUnitVariables(args[0], isSetting, os.Environ())
 		},
 	}
+}
+
+func isMemberVariable(flags *pflag.FlagSet, name string) bool {
+	return slices.ContainsFunc(variablePrefixes, func(prefix string) bool { return environment.Flag(flags, prefix, name) != nil })
+}
+
+// isBackupVariable reports whether a variable is a setting of coordd-backup.service or coordd-upload.service.
+func isBackupVariable(name string) bool {
+	return name == "BACKUP_KEEP" || strings.HasPrefix(name, "COORDCTL_")
 }

@@ -81,7 +81,9 @@ func (s *session) checkHolderVariables(unit string, environ []string) error {
 	if name := s.cmd.Name(); name != "lead" && name != "timer" {
 		return nil
 	}
-	return elected.CheckVariables(unit, variablePrefix, environ)
+
+	isSetting := func(name string) bool { return environment.Flag(s.cmd.Flags(), variablePrefix, name) != nil }
+	return elected.CheckVariables(unit, isSetting, environ)
 }
 
 var serviceListCommand = command{

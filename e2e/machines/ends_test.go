@@ -55,6 +55,7 @@ func TestEndsOfUnits(t *testing.T) {
 		{name: "misconfigured-store", of: store, settings: "COORDD_MAX_TXN_OPS=many\n", isRefused: true, again: true},
 		{name: "exported-setting", of: store, settings: "export COORDD_JOIN=127.0.0.1\n", isRefused: true, again: true},
 		{name: "overridden-setting", of: store, settings: "COORDD_ZONE=a\nCOORDD_ZONE='rack 7'\r\n", by: []string{"stop"}},
+		{name: "swallowed-setting", of: store, settings: "TZ=\"UTC\nCOORDD_JOIN=127.0.0.1\n", isRefused: true, again: true},
 		{name: "byte-order-mark", of: store, settings: "\ufeffCOORDD_JOIN=127.0.0.1\n", isRefused: true, again: true},
 	} {
 		e.check(t, m)

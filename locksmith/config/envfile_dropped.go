@@ -9,16 +9,19 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
-const droppedSetting = `%s: systemd has not taken %s from this line. Write NAME=value, without export and with only letters, digits ` +
-	`and _ in the name. End no comment with \, and save the file as UTF-8 without a byte-order mark`
+const droppedSetting = `%s: systemd has not taken %s from here. Begin a line with NAME=value, in capitals and without export. ` +
+	`Close all quotes, end no line before it with \, and save the file as UTF-8 without a byte-order mark`
 
-// variableIn matches what is meant as the name of a variable, unlike a word of a comment that lacks its #.
-var variableIn = lazyRegexp(`[A-Z][A-Z0-9]*_[A-Z0-9_-]+`)
+// A setting can be meant by any word before the first = of a statement, and by any later word that an = follows.
+var (
+	wordInName  = lazyRegexp(`[A-Za-z][\w-]*`)
+	wordInValue = lazyRegexp(`([A-Za-z][\w-]*)[ \t]*=`)
+)
 
-// CheckUnitVariables returns an error for each variable with a prefix that the EnvironmentFile= of a unit means to set, but that has
-// not arrived in environ. systemd starts the program all the same, which then runs with a default. The errors quote no value, which
-// may be a password.
-func CheckUnitVariables(path, prefix string, environ []string) error {
+// CheckUnitVariables returns an error for each setting that the EnvironmentFile= of a unit mentions outside a comment, but that has
+// not arrived in environ. systemd starts the program all the same, which then runs with a default. isSetting tells the program's
+// variables, in capitals, from other words. The errors quote no value, which may be a password.
+func CheckUnitVariables(path string, isSetting func(name string) bool, environ []string) error {
 	arrived := map[string]string{}
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
@@ -37,20 +40,30 @@ func CheckUnitVariables(path, prefix string, environ []string) error {
 		return err
 	}
 
-	var errs []error
-	for _, s := range parseEnvFile(text) {
-		name := variableIn().FindString(s.name)
-		if name == "" || !strings.HasPrefix(name, prefix) {
-			continue
-		}
-
+	hasArrived := func(s statement, name string) bool {
 		value, isSet := arrived[name]
 		switch {
-		case isSet && value == s.value:
-		case isSet && !s.assigns && s.name == name: // "export NAME" sets nothing in a shell either
-		case isSet && isPlainSetting(data, text, s, name): // a later line or file overrides it
-		default:
-			errs = append(errs, fmt.Errorf(droppedSetting, at(path, s.line), name))
+		case !isSet:
+			return false
+		case !s.assigns:
+			return s.name == name // "export NAME" sets nothing in a shell either
+		}
+		return value == s.value || isPlainSetting(data, text, s, name) // a later line or file can override a plain one
+	}
+
+	var errs []error
+	for _, s := range parseEnvFile(text) {
+		for _, name := range wordInName().FindAllString(strings.ToUpper(s.name), -1) {
+			if isSetting(name) && !hasArrived(s, name) {
+				errs = append(errs, fmt.Errorf(droppedSetting, at(path, s.line), name))
+			}
+		}
+
+		_, value, _ := strings.Cut(s.text, "=")
+		for _, inner := range wordInValue().FindAllStringSubmatch(strings.ToUpper(value), -1) {
+			if name := inner[1]; isSetting(name) {
+				errs = append(errs, fmt.Errorf(droppedSetting, at(path, s.line), name))
+			}
 		}
 	}
 	return errors.Join(errs...)
@@ -60,7 +73,7 @@ func CheckUnitVariables(path, prefix string, environ []string) error {
 // the result of envText.
 func isPlainSetting(data []byte, text string, s statement, name string) bool {
 	written, _, _ := strings.Cut(s.text, "=")
-	if !s.assigns || strings.Trim(written, " \t") != name || !utf8.ValidString(s.text) {
+	if strings.Trim(written, " \t") != name || !utf8.ValidString(s.text) {
 		return false
 	}
 

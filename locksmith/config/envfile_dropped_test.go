@@ -11,6 +11,7 @@ import (
 
 func TestCheckUnitVariables(t *testing.T) {
 	environ := []string{"INVOCATION_ID=1", "COORDD_DATA_DIR=/var/lib/coordd", "COORDD_ZONE=rack-7"}
+	isSetting := func(name string) bool { return strings.HasPrefix(name, "COORDD_") && name != "COORDD_ONE" }
 	for text, want := range map[string]string{
 		"COORDD_ZONE=rack-7\r\n":                      "",
 		"  COORDD_ZONE = overridden-by-a-drop-in\n":   "",
@@ -19,13 +20,19 @@ func TestCheckUnitVariables(t *testing.T) {
 		"export COORDD_ZONE=rack-7\n":                 "", // it has that value anyway
 		"COORDD_ZONE=rack-7\nexport COORDD_ZONE\n":    "",
 		"# a newer systemd \\\nCOORDD_ZONE=rack-7\n":  "",
+		"COORDD_ZONE=coordd_one=a,$COORDD_JOIN\n":     "",
 		"export OTHER_PROGRAM=s3cret\n":               "",
 
-		"COORDD_JOIN=s3cret\n":                   ":1: systemd has not taken COORDD_JOIN", // for whatever reason
-		"# members\nexport COORDD_JOIN=s3cret\n": ":2: systemd has not taken COORDD_JOIN",
-		"COORDD_JOIN: s3cret\n":                  "COORDD_JOIN",
-		"COORDD_INITIAL-CLUSTER=s3cret\n":        "COORDD_INITIAL-CLUSTER",
-		"\xff\xfeC\x00O\x00":                     "save it as UTF-8",
+		"COORDD_JOIN=s3cret\n":                        ":1: systemd has not taken COORDD_JOIN", // for whatever reason
+		"# members\nexport COORDD_JOIN=s3cret\n":      ":2: systemd has not taken COORDD_JOIN",
+		"Environment=COORDD_JOIN=s3cret\n":            "COORDD_JOIN",
+		"COORDD_ZONE=rack-7 COORDD_JOIN=s3cret\n":     "COORDD_JOIN",
+		"COORDD_ZONE=rack-7 \\\nCOORDD_JOIN=s3cret\n": "COORDD_JOIN",
+		"TZ=\"UTC\nCOORDD_JOIN=s3cret\n":              "COORDD_JOIN",
+		"coordd_join=s3cret\n":                        "COORDD_JOIN",
+		"COORDD_JOIN: s3cret\n":                       "COORDD_JOIN",
+		"COORDD_INITIAL-CLUSTER=s3cret\n":             "COORDD_INITIAL-CLUSTER",
+		"\xff\xfeC\x00O\x00":                          "save it as UTF-8",
 
 		// The unit has a default for this variable.
 		"export COORDD_DATA_DIR=/s3cret\n":        "COORDD_DATA_DIR",
@@ -40,16 +47,16 @@ func TestCheckUnitVariables(t *testing.T) {
 		testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 
 		got := ""
-		if err := CheckUnitVariables(path, "COORDD_", environ); err != nil {
+		if err := CheckUnitVariables(path, isSetting, environ); err != nil {
 			got = err.Error()
 		}
 		if (got == "") != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "s3cret") {
 			t.Errorf("%q: the error is %q, want %q and no value", text, got, want)
 		}
-		if err := CheckUnitVariables(path, "COORDD_", environ[1:]); err != nil {
+		if err := CheckUnitVariables(path, isSetting, environ[1:]); err != nil {
 			t.Errorf("%q, outside a unit: %v", text, err)
 		}
 	}
 
-	testenv.Must(t, CheckUnitVariables(filepath.Join(t.TempDir(), "missing.env"), "", environ))
+	testenv.Must(t, CheckUnitVariables(filepath.Join(t.TempDir(), "missing.env"), isSetting, environ))
 }

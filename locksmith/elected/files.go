@@ -32,12 +32,12 @@ func Variables(unit string) []string {
 	return config.ControlVariables(variablesFile(unit))
 }
 
-// CheckVariables returns an error if a variable of that file has the prefix, and has not arrived in environ.
-func CheckVariables(unit, prefix string, environ []string) error {
+// CheckVariables returns an error if a setting in that file has not arrived in environ: see [config.CheckUnitVariables].
+func CheckVariables(unit string, isSetting func(name string) bool, environ []string) error {
 	if !unitname.IsFull(unitname.Full(unit)) {
 		return nil
 	}
-	return config.CheckUnitVariables(variablesFile(unit), prefix, environ)
+	return config.CheckUnitVariables(variablesFile(unit), isSetting, environ)
 }
 
 func variablesFile(unit string) string { return settingsDir + DefaultName(unit) + ".env" }
