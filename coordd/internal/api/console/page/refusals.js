@@ -1,5 +1,6 @@
 // Why the cluster refuses a change of users or members. etcd's API fixes the texts of these errors, and they give no advice.
 
+/** @param {string} what */
 const gone = (what) => `This ${what} no longer exists. Close this question to see the current ones.`;
 const explanations = new Map([
   ["invalid auth management", "While authentication is enabled, the cluster needs the user root with the role root. Disable authentication first."],
@@ -19,7 +20,10 @@ const explanations = new Map([
   ["bad leader transferee", "This member cannot lead: it has no vote, or has been removed. Choose another one."],
 ]);
 
-// explain throws an error again, with a text for people if it is one of those.
+/**
+ * Throws an error again, with a text for people if it is one of those.
+ * @param {Error} error
+ */
 export function explain(error) {
   error.message = explanations.get(error.message) ?? error.message;
   throw error;
