@@ -48,7 +48,7 @@ func examples(t *testing.T) []string {
 	t.Helper()
 	return []string{
 		doccode.Find(t, "agent", "triggers:"),
-		fromKey(t, doccode.Find(t, "maintenance-windows", "windows:"), "blockers"),
+		fromKey(t, doccode.Find(t, "windows-and-limits", "windows:"), "blockers"),
 		doccode.Find(t, "hooks", "hooks:"),
 		fromKey(t, doccode.Find(t, "notifications", "notify:"), "silence"),
 	}

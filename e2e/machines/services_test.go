@@ -77,7 +77,7 @@ func newServices(t *testing.T) *services {
 
 func (s *services) block(beginning string) string { return doccode.Find(s.T, "services", beginning) }
 
-// TestServiceAndTimerRunOnce follows docs/first-steps/first-service.md and docs/guides/services.md, and then breaks one thing after the other.
+// TestServiceAndTimerRunOnce follows docs/guides/services.md and docs/guides/services.md, and then breaks one thing after the other.
 func TestServiceAndTimerRunOnce(t *testing.T) {
 	s := newServices(t)
 	s.followFirstSteps()
@@ -146,7 +146,7 @@ func (s *services) show(m *machines.Machine, block string) {
 }
 
 func (s *services) followFirstSteps() {
-	block := func(beginning string) string { return doccode.Find(s.T, "first-service", beginning) }
+	block := func(beginning string) string { return doccode.Find(s.T, "services", beginning) }
 	for i, m := range s.Machines { // in turn, because the page says who leads next
 		m.WriteFile("/etc/systemd/system/hello.service", block("[Service]"))
 		s.sh(m, block("coordctl credentials new")+block("systemctl enable"))

@@ -1,6 +1,6 @@
 //go:build long
 
-// Package migration tests docs/guides/migration.md. Each row of its tables has a test, which takes the settings and commands from
+// Package migration tests docs/guides/switching.md. Each row of its tables has a test, which takes the settings and commands from
 // the row, and runs them with real agents, a real store and a real API server of Kubernetes.
 package migration
 
@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // section returns the text below a heading.
 func section(t *testing.T, heading string) string {
 	t.Helper()
-	_, text, found := strings.Cut(string(harness.ReadFile(t, "../../docs/guides/migration.md")), "\n## "+heading+"\n")
+	_, text, found := strings.Cut(string(harness.ReadFile(t, "../../docs/guides/switching.md")), "\n## "+heading+"\n")
 	if !found {
 		t.Fatalf("the page has no section %q", heading)
 	}

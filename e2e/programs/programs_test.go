@@ -72,7 +72,7 @@ func runChecks(t *testing.T, after string, checks ...check) {
 
 func startMembers(s *site) (members []*service) {
 	s.run("coordctl secret new /etc/coordd/secret; umask 077; echo " + fleetLockToken + " >tokens")
-	settings := strings.Fields(doccode.Find(s.t, "balancer", "COORDD_JOIN"))
+	settings := strings.Fields(doccode.Find(s.t, "programs", "COORDD_JOIN"))
 	line := "env " + strings.Join(settings, " ") + " coordd --fleet-lock --fleet-lock-user fleetlock --fleet-lock-token-file tokens"
 	for _, name := range []string{"m1", "m2", "m3"} {
 		members = append(members, s.startService(name, fmt.Sprintf("ip netns exec %s %s --name %[1]s", name, line)))
@@ -84,9 +84,9 @@ func startMembers(s *site) (members []*service) {
 func startHAProxy(s *site) *service {
 	// The section must override these defaults of Debian's file. The timeouts are shorter, so that they would end a watch.
 	const defaults = "global\n maxconn 1000\ndefaults\n mode http\n option httplog\n timeout client 1s\n timeout server 1s\n"
-	harness.WriteFile(s.t, s.dir+"/haproxy.cfg", []byte(defaults+doccode.Find(s.t, "balancer", "listen coordd")))
+	harness.WriteFile(s.t, s.dir+"/haproxy.cfg", []byte(defaults+doccode.Find(s.t, "programs", "listen coordd")))
 	balancer := s.startService("haproxy", "haproxy -db -f haproxy.cfg")
-	check := doccode.Find(s.t, "balancer", "$ coordctl secret ca")
+	check := doccode.Find(s.t, "programs", "$ coordctl secret ca")
 	steps := doccode.Steps(check)
 	s.await(doccode.Commands(check), steps[len(steps)-1].Output)
 	return balancer

@@ -58,8 +58,8 @@ func TestSampleExamples(t *testing.T) {
 // TestDocsExamples: the agent accepts each example of settings in the docs.
 func TestDocsExamples(t *testing.T) {
 	for _, page := range []string{
-		"first-steps/first-reboots", "guides/drain-nodes", "guides/hooks", "guides/maintenance-windows", "guides/migration",
-		"guides/notifications", "guides/quorum", "guides/reboot-limits", "guides/reboots", "guides/restarts", "guides/rollouts",
+		"first-steps/first-reboots", "guides/drain-nodes", "guides/hooks", "guides/windows-and-limits", "guides/switching",
+		"guides/notifications", "guides/quorum", "guides/reboots", "guides/restarts", "guides/rollouts",
 		"guides/updates", "reference/agent", "reference/reboot-rules", "reference/rollouts-and-updates",
 	} {
 		text, err := os.ReadFile("../../docs/" + page + ".md")

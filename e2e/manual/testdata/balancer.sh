@@ -5,6 +5,6 @@ export no_proxy='*'
 coordctl secret new /etc/coordd/secret
 coordd --secret-file /etc/coordd/secret --client-names coordd.example.com
 await 'coordctl credentials new first --role lock-viewer'
-example balancer '$ coordctl credentials new'
-example balancer '$ coordctl secret ca'
+example programs '$ coordctl credentials new'
+example programs '$ coordctl secret ca'
 coordctl --credentials shop put /shop/open yes

@@ -11,9 +11,9 @@ await pg_isready
 mkdir /etc/coordd
 command coordctl secret new /etc/coordd/secret # from another tutorial
 unset -f coordd # the page starts it in the background
-example first-shards 'coordd 2>coordd.log'
-example first-shards 'createdb shop'
-text first-shards 'package main' >main.go
+example shards 'coordd 2>coordd.log'
+example shards 'createdb shop'
+text shards 'package main' >main.go
 
 # Without a network, the module of e2e/databases, which has the driver, stands in for what go mod tidy would write.
 export GOFLAGS="$GOFLAGS -mod=mod '-ldflags=-s -w'" GOPROXY=off GONOSUMDB='*'
@@ -24,7 +24,7 @@ go() {
 	*) command go "$@" ;;
 	esac
 }
-example first-shards 'go mod init'
+example shards 'go mod init'
 
 # The lock "mail" itself is free, so the summary of its shards exits with 1.
 coordctl() { command coordctl "$@" || [ "$? $*" = '1 locks mail' ]; }
@@ -39,39 +39,39 @@ sends() {
 holding() { await "coordctl locks >locks && ! grep waiting locks && grep -c holding locks | grep -x $((10 + $1))"; }
 
 await 'coordctl endpoint health'
-example first-shards 'start() {'
+example shards 'start() {'
 holding 5
-example first-shards 'sleep 3; coordctl locks mail'
+example shards 'sleep 3; coordctl locks mail'
 sends 10
 
-example first-shards 'psql -qc "ALTER TABLE sent ADD'
+example shards 'psql -qc "ALTER TABLE sent ADD'
 await 'grep poison workers.log'
-example first-shards 'sleep 2; grep'
+example shards 'sleep 2; grep'
 sends 9
 holding 5
-example first-shards 'psql -qc "ALTER TABLE sent DROP'
+example shards 'psql -qc "ALTER TABLE sent DROP'
 sends 10
 
-example first-shards 'for name in ada bob cyd dan eve; do kill'
+example shards 'for name in ada bob cyd dan eve; do kill'
 holding 5
 sends 10
 
-example first-shards 'kill -KILL'
+example shards 'kill -KILL'
 holding 3
-example first-shards 'sleep 12; coordctl locks mail'
+example shards 'sleep 12; coordctl locks mail'
 sends 10
-example first-shards 'kill -CONT'
+example shards 'kill -CONT'
 await 'coordctl locks mail | has bob'
 
-example first-shards 'kill %coordd; wait'
+example shards 'kill %coordd; wait'
 await "psql -Atc 'SELECT count(*) > 200 FROM outbox' | has t"
-example first-shards 'coordd 2>>coordd.log'
+example shards 'coordd 2>>coordd.log'
 sends 10
 await "coordctl locks mail | grep -o '[0-9]* shards:' | xargs | has '3 shards: 3 shards: 2 shards: 2 shards:'"
-example first-shards 'coordctl locks mail'
+example shards 'coordctl locks mail'
 
-example first-shards 'touch stop'
+example shards 'touch stop'
 sleep 1
 await "psql -Atc 'SELECT count(*) FROM outbox' | grep -x 0"
-example first-shards 'psql <<'
-example first-shards 'for name in bob'
+example shards 'psql <<'
+example shards 'for name in bob'

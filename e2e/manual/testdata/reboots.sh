@@ -5,7 +5,7 @@ one_machine
 on_member reboots
 new_machine web-1
 example reboots 'coordctl credentials new'
-for page in maintenance-windows reboot-limits control-reboots no-reboot; do says $page '--role operator'; done
+for page in windows-and-limits rollouts no-reboot; do says $page '--role operator'; done
 on_client reboots --role operator
 mv web-1 $fleet/web-1/etc/credentials
 new_machine web-2 --role reboots
@@ -25,7 +25,7 @@ done
 await "test -e $fleet/web-1/off"
 example reboots 'locksmithctl plan'
 example no-reboot 'locksmithctl explain'
-example control-reboots 'locksmithctl explain'
+example rollouts 'locksmithctl explain'
 rm $fleet/web-2/run/reboot-required
 shows 'web-2 .*idle'
 rm $fleet/web-1/broken
@@ -33,41 +33,41 @@ shows '3 idle'
 example reboots 'locksmithctl history'
 
 here=web-2
-example control-reboots 'locksmithctl lock'
-example control-reboots 'locksmithctl unlock'
+example rollouts 'locksmithctl lock'
+example rollouts 'locksmithctl unlock'
 here=
 
-example maintenance-windows 'locksmithctl policy --window'
-example maintenance-windows 'locksmithctl policy --blackout'
+example windows-and-limits 'locksmithctl policy --window'
+example windows-and-limits 'locksmithctl policy --blackout'
 # The reader's own time is outside the window.
 locksmithctl policy --blackout none --window "$(date -d '+12 hours' +%H:%M) 3h UTC"
 touch $fleet/web-1/run/reboot-required
 shows 'web-1 .*closed'
-example maintenance-windows 'locksmithctl explain'
+example windows-and-limits 'locksmithctl explain'
 rm $fleet/web-1/run/reboot-required
 shows '3 idle'
 locksmithctl policy --window none
 
 for name in web-2 web-3; do
-	text reboot-limits 'machine:' | settings $name 50-own
+	text windows-and-limits 'machine:' | settings $name 50-own
 done
 reload web-2 web-3
 for name in web-2 web-3; do shows "$name .*rack-7"; done
-example reboot-limits 'locksmithctl simulate'
-example reboot-limits 'locksmithctl policy --max'
-example reboot-limits 'locksmithctl policy --pause-between'
+example windows-and-limits 'locksmithctl simulate'
+example windows-and-limits 'locksmithctl policy --max'
+example windows-and-limits 'locksmithctl policy --pause-between'
 locksmithctl policy --max 1 --pause-between 0
 
-example control-reboots 'locksmithctl pause'
-example control-reboots 'locksmithctl resume'
-example control-reboots 'locksmithctl hold'
-example control-reboots 'locksmithctl unhold'
+example rollouts 'locksmithctl pause'
+example rollouts 'locksmithctl resume'
+example rollouts 'locksmithctl hold'
+example rollouts 'locksmithctl unhold'
 
 program web-1 backup-running 'echo the nightly backup runs; exit 1'
-text maintenance-windows 'windows:' | sed '/users:/,$d' | settings web-1 50-own
+text windows-and-limits 'windows:' | sed '/users:/,$d' | settings web-1 50-own
 reload web-1
 here=web-1
-example maintenance-windows 'locksmithd check'
+example windows-and-limits 'locksmithd check'
 
 program web-1 selftest true
 text hooks 'hooks:' | sed -n '/^health:/,$p' | grep -v ' tcp:' | settings web-1 50-own
@@ -120,7 +120,7 @@ rm $fleet/web-1/bin/sleep $fleet/web-1/etc/locksmithd.yaml.d/50-own.yaml
 shows '3 idle'
 
 locksmithctl policy --max 2
-example reboot-limits 'locksmithctl policy --soak'
+example windows-and-limits 'locksmithctl policy --soak'
 need_reboot web-1
 await 'locksmithctl explain web-1 | grep "Kernel: *6.1.0-21"'
 shows '3 idle'
@@ -128,7 +128,7 @@ for name in web-2 web-3; do
 	need_reboot $name
 	shows "$name .*stage 1 waits"
 done
-example reboot-limits 'locksmithctl plan'
+example windows-and-limits 'locksmithctl plan'
 touch $fleet/web-3/broken
 locksmithctl policy --max 1 --soak 0
 
@@ -143,4 +143,4 @@ example no-reboot 'locksmithctl unlock'
 shows 'web-3 .*(silent|missing)'
 example no-reboot 'locksmithctl forget'
 example no-reboot 'locksmithctl policy --dead-holder'
-example reboot-limits 'locksmithctl policy --count-missing=false'
+example windows-and-limits 'locksmithctl policy --count-missing=false'

@@ -2,11 +2,11 @@
 three_machines --quota-backend-bytes 20000000
 on_client status --role status-viewer
 await 'as_root move-leader --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 "$(id_of n1)" || true; coordctl status | has "n1 leads"'
-example status 'coordctl status
+example monitoring 'coordctl status
 '
 help 'coordctl status*'
 kill -9 "$(tail -n 1 pids)"
 await "{ coordctl status members || true; } | has 'Cause:  connection refused'"
-example status 'coordctl status members'
+example monitoring 'coordctl status members'
 set +o pipefail
-example status 'coordctl status -w json'
+example monitoring 'coordctl status -w json'

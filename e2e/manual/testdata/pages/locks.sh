@@ -15,7 +15,7 @@ on_client stuck-lock --role lock-viewer
 await 'coordctl locks nightly-backup | grep "holding.*web2"'
 
 on_client names --lock-prefix nightly-backup
-example names 'coordctl run'
+example recipes 'coordctl run'
 
 on_client run-under-lock --lock-prefix nightly --lock-prefix builders
 example run-under-lock 'coordctl run --lock nightly -- echo'

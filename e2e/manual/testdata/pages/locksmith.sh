@@ -15,7 +15,7 @@ example notifications 'locksmithd test-notification'
 cd "$COORDD_CREDENTIALS"
 example compatibility 'token='
 curl() { if [[ $* == *watch* ]]; then try "command curl ${*@Q}" until 'printed machines'; else command curl "$@"; fi; }
-says control-reboots '--role reboots'
-example control-reboots 'api '
+says rollouts '--role reboots'
+example rollouts 'api '
 locksmithctl --group web plan | has 'the new kernel does not boot'
 locksmithctl --group web resume
