@@ -26,7 +26,7 @@ func newRootCommand() *cobra.Command {
 		Short: "Command line client for coordd and etcd",
 		Long: `coordctl talks to a coordd or etcd cluster.
 
-If the cluster has a secret, root on a member may run every command. Elsewhere, give --credentials a folder
+If the cluster has a secret, root on a member may run every command. Elsewhere, give --credentials a directory
 from 'coordctl credentials new', made with --prefix for keys, --lock-prefix for the commands under
 "Coordination", or --role root to manage the cluster.
 
@@ -94,7 +94,7 @@ var firstScreen = help.Screen{
 	Commands: []string{"status", "get", "put", "del", "watch", "run", "locks", "jobs", "member list", "snapshot save", "console"},
 	Flags: []help.Flag{
 		{Name: "endpoints", Value: "HOST:PORT,…", Text: "the members to ask; root on a member needs no flags"},
-		{Name: "credentials", Value: "FOLDER", Text: "endpoints and login, from 'coordctl credentials new'"},
+		{Name: "credentials", Value: "DIR", Text: "endpoints and login, from 'coordctl credentials new'"},
 		{Name: "write-out", Value: "FORMAT", Text: "table for people, json for scripts; short: -w"},
 	},
 }

@@ -72,7 +72,7 @@ func bindMember(f *pflag.FlagSet, cfg *settings) {
 func bindCluster(f *pflag.FlagSet, cfg *settings) {
 	f.Var((*appendList)(&cfg.Join), "join", "addresses or DNS names of some machines of the cluster, the same on every machine: the cluster starts by itself, chooses its voters, and replaces lost ones")
 	f.BoolVar(&cfg.VoteOnlyIfListed, "vote-only-if-listed", false, "stay an observer unless --join has the --initial-advertise-peer-urls of this machine: the machines that are not listed can go away at any time")
-	f.StringVar(&cfg.MovedTo, "moved-to", "", "the new address of this machine, if it waits for voters that will not come: confirms that its data were moved, not copied. It has no effect at another address")
+	f.StringVar(&cfg.MovedTo, "moved-to", "", "the new address of this machine, if it waits for voters that will not come: confirms that its data was moved, not copied. It has no effect at another address")
 	f.StringVar(&cfg.Zone, "zone", "", "failure domain of this machine, such as a rack or data center: the voters of --join are spread over the zones")
 	f.Var((*list)(&cfg.InitialAdvertisePeerURLs), "initial-advertise-peer-urls", "URLs at which other members reach this one")
 	f.StringVar(&cfg.InitialCluster, "initial-cluster", "", "all members of the cluster: name=url,name=url (default: only this member)")

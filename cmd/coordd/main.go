@@ -122,7 +122,7 @@ var firstScreen = help.Screen{
 	Flags: []help.Flag{
 		{Name: "join", Value: "HOST,…", Text: "start or join a cluster; every machine gets the same list"},
 		{Name: "secret-file", Value: "FILE", Text: "use TLS and admit no strangers; from 'coordctl secret new'"},
-		{Name: "data-dir", Value: "FOLDER", Text: "where this member keeps its data"},
+		{Name: "data-dir", Value: "DIR", Text: "where this member keeps its data"},
 		{Name: "name", Value: "NAME", Text: "the name of this member"},
 		{Name: "zone", Value: "NAME", Text: "its rack or data center; the voters are spread over the zones"},
 		{Name: "listen-client-urls", Value: "URL,…", Text: "where it listens for clients"},

@@ -54,7 +54,7 @@ A service under lock-leader@ restarts only on its leader. On a standby, restart 
 If the restart fails, the unit does not stay active, or a check does not pass within --deadline, this
 machine keeps its slot and all others wait. Repair the unit and start it: the machine's agent releases
 the slot when the checks pass, unless plan says otherwise. Without an agent, or with a --check that is
-not in the unit's file, run restart on this machine again. To go on without the machine:
+not in the unit's file, run restart on this machine again. To continue without the machine:
   locksmithctl --group unit-nginx.service unlock
 After three failures in a row, the circuit breaker pauses that group. Give it to resume, too.
 

@@ -30,7 +30,7 @@ var rolloutCommand = command{
 	Use:   "rollout",
 	Short: "Reboot or update many machines, or restart a service on them",
 	Long: `A rollout asks a fixed list of machines to reboot, to update, or to restart a unit. It is a record in the store,
-so it goes on when this command ends. The group's limits, stages, windows, blockers and health checks apply.
+so it continues when this command ends. The group's limits, stages, windows, blockers and health checks apply.
 An agent follows only if its settings allow it: rollouts.reboot, rollouts.update, rollouts.restart.
 
 Without an ID, a command means the rollout that is not over, or else the newest. It looks in the group of

@@ -76,10 +76,10 @@ func rolloutCancelCommand(f *pflag.FlagSet) command {
 		Use:   "cancel [ID]",
 		Short: "End a rollout for good",
 		Long: `cancel ends a rollout. A machine that drains undoes that. One that has asked for its reboot or restart
-goes on; cancel names those. Failed machines keep their slots. Machines with a request of their own, such as
+continues; cancel names those. Failed machines keep their slots. Machines with a request of their own, such as
 /run/reboot-required, no longer wait for the rollout: --dry-run names them.`,
 		Example: `  locksmithctl rollout cancel --reason 'the wrong kernel'`,
-		Doing:   "canceling the rollout",
+		Doing:   "cancelling the rollout",
 		Args:    cobra.MaximumNArgs(1),
 		Ask: func(r request) (result, error) {
 			record, err := r.chooseRollout(r.arg(0))
@@ -92,7 +92,7 @@ goes on; cancel names those. Failed machines keep their slots. Machines with a r
 			}
 
 			r.warnOfEach(canceled.Warnings)
-			return r.did(canceled, "Would cancel", "Canceled", rolloutName(record)+"."), nil
+			return r.did(canceled, "Would cancel", "Cancelled", rolloutName(record)+"."), nil
 		},
 	}
 }
@@ -135,7 +135,7 @@ func rolloutSkipCommand(f *pflag.FlagSet) command {
 	f.StringVar(&reason, "reason", "", "reason, shown in the status")
 	return command{
 		Use:   "skip HOST...",
-		Short: "Go on without some machines",
+		Short: "Continue without some machines",
 		Long: `skip takes machines out of a rollout, so that it does not wait for them. 'rollout retry HOST' takes one back.
 A machine keeps its slot: 'unlock' frees that, and lets one more machine go down. Later stages still wait for a
 canary that is unhealthy after its reboot, and for one that has not come back until you 'forget' it.`,

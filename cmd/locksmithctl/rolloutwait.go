@@ -38,7 +38,7 @@ func rolloutWaitCommand(f *pflag.FlagSet) command {
 		Use:   "wait [ID]",
 		Short: "Wait until a rollout is done, failed or stuck",
 		Long: `wait shows the progress on standard error, and the status on standard output when the rollout is over or no machine
-can go on without a person. It waits through closed windows, soak times, 'rollout pause' and outages of the store.
+can continue without an operator. It waits through closed windows, soak times, 'rollout pause' and outages of the store.
 Ctrl-C ends only the wait.
 
 ` + rolloutExitCodes,
@@ -52,7 +52,7 @@ Ctrl-C ends only the wait.
 }
 
 func addWaitTimeout(f *pflag.FlagSet, timeout *time.Duration) {
-	f.Func("wait-timeout", "longest wait, as a `duration` such as 2h; the rollout goes on (default no limit)", func(text string) (err error) {
+	f.Func("wait-timeout", "longest wait, as a `duration` such as 2h; the rollout continues (default no limit)", func(text string) (err error) {
 		if *timeout, err = input.Duration(text); err == nil && *timeout == 0 {
 			err = errors.New("it must be above 0")
 		}
@@ -70,7 +70,7 @@ func (r request) awaitRollout(record *rollout.Rollout, timeout time.Duration) er
 	}
 
 	last, err := r.followRollout(waiting, record)
-	goesOn := fmt.Sprintf("Rollout %s goes on. To stop it, run: locksmithctl rollout cancel %s", record.ID, input.ShellWord(record.ID))
+	goesOn := fmt.Sprintf("Rollout %s continues. To stop it, run: locksmithctl rollout cancel %s", record.ID, input.ShellWord(record.ID))
 	timedOut := &failure{text: fmt.Sprintf("No outcome within %s.", human.Duration(timeout)), hint: goesOn, code: exitNotAcquired}
 	switch {
 	case err == nil: // it has an outcome

@@ -97,7 +97,7 @@ var firstScreen = help.Screen{
 	Commands: []string{"plan", "explain", "pause", "resume", "hold", "unlock", "policy", "rollout start", "rollout status", "service list"},
 	Flags: []help.Flag{
 		{Name: "group", Value: "NAME", Text: "the group of machines"},
-		{Name: "credentials", Value: "FOLDER", Text: "endpoints and login; a machine with locksmithd uses the agent's"},
+		{Name: "credentials", Value: "DIR", Text: "endpoints and login; a machine with locksmithd uses the agent's"},
 		{Name: "dry-run", Text: "show what would happen, and change nothing"},
 		{Name: "output", Value: "json", Text: "output for scripts; short: -o"},
 	},
@@ -167,7 +167,7 @@ func (s *session) bind(f *pflag.FlagSet) {
 	f.StringSliceVar(&s.client.Endpoints, "endpoint", []string{"http://127.0.0.1:2379"}, "URLs of the store's members, separated by commas")
 	f.StringVar(&s.groupFlag, "group", "", "group of machines (default the agent's; for set-max and serve \""+slots.DefaultGroup+"\")")
 	f.StringVar(&s.prefixFlag, "prefix", "", "start of all keys (default the agent's, or \""+slots.DefaultPrefix+"\")")
-	f.StringVar(&s.client.Credentials, "credentials", "", "`folder` from 'coordctl credentials new', with a user and the endpoints (default $"+credentials.Variable+", or the agent's)")
+	f.StringVar(&s.client.Credentials, "credentials", "", "`directory` from 'coordctl credentials new', with a user and the endpoints (default $"+credentials.Variable+", or the agent's)")
 	f.StringVar(&s.client.SecretFile, "secret-file", "", "`file` with the cluster's secret, to act as root (default the agent's)")
 	f.StringVar(&s.client.CAFile, "etcd-cafile", "", "PEM file of the CAs that signed the store's certificates")
 	f.StringVar(&s.client.CertFile, "etcd-certfile", "", "PEM file of this client's certificate")

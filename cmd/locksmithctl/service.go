@@ -29,7 +29,7 @@ var serviceCommand = command{
 For the service of a timer that stands alone, this makes one machine run it for each due time:
   systemctl enable --now lock-timer@report
 
-Both use the credentials in /etc/locksmith/services/UNIT, or else those of the agent. To make that folder, run on a member:
+Both use the credentials in /etc/locksmith/services/UNIT, or else those of the agent. To make that directory, run on a member:
   coordctl credentials new scheduler --lock-prefix scheduler/
 They read the variables of their flags from /etc/locksmith/services/UNIT.env, for example LOCKSMITHCTL_TTL=30s.`,
 	Example: `  locksmithctl service list
@@ -190,6 +190,6 @@ func (s *session) adviseOnServiceAccess() string {
 	if name == "" {
 		return "Name a service that this machine has credentials for, or give --credentials with the role lock-viewer."
 	}
-	return fmt.Sprintf("On a member, run 'coordctl credentials new USER --lock-prefix %s/', and copy the folder to /etc/locksmith/services/UNIT. "+
+	return fmt.Sprintf("On a member, run 'coordctl credentials new USER --lock-prefix %s/', and copy the directory to /etc/locksmith/services/UNIT. "+
 		"Or run there: coordctl credentials grant %s --lock-prefix %[1]s/", input.ShellWord(name), input.ShellWord(s.userName()))
 }

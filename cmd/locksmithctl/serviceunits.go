@@ -45,7 +45,7 @@ func serviceLeadCommand(f *pflag.FlagSet) command {
 		Use:   "lead UNIT",
 		Short: "Run a service while this machine leads; lock-leader@.service runs this",
 		Long: `lead stands for election, and runs the service UNIT while this machine leads. The service gets COORDD_TOKEN and the other
-variables of 'coordctl run'. lead waits through outages for ever.
+variables of 'coordctl run'. lead waits through outages forever.
 
 The machine hands over when the service fails or is stopped, when systemd has restarted it after three failures without a stable
 minute, or when --check has failed three times in a row. It then stays out of the election for 10 s, and twice as long after

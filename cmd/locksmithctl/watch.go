@@ -22,7 +22,7 @@ func watchCommand(f *pflag.FlagSet) command {
 		Use:   "watch",
 		Short: "Show the plan, and update it when it changes",
 		Long: `watch shows the plan and updates it until you press Ctrl-C. With -o json it prints one JSON value for each
-change. If the store stops answering, it warns and goes on.`,
+change. If the store stops answering, it warns and continues.`,
 		Example: `  locksmithctl watch
   locksmithctl watch -o json | jq -c '.machines[] | [.hostname, .standing]'`,
 		Doing: "watching",

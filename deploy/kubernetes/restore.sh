@@ -227,7 +227,7 @@ echo '== Trying the restore. The members keep serving.'
 trap 'exit 1' INT TERM HUP
 trap 'kubectl "$@" delete job coordd-restore-trial --ignore-not-found --cascade=foreground
 	echo "This run has changed nothing, for the reason above." >&2' EXIT
-node='' # the backup goes on, and only one node can have its volume
+node='' # the backup continues, and only one node can have its volume
 [ -n "$file" ] || node=$(kubectl "$@" get pod coordd-backup-0 --ignore-not-found --output='jsonpath={.spec.nodeName}')
 restore coordd-restore-trial "$scratch" "$node" "$file" "$@"
 
@@ -253,6 +253,6 @@ echo '{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name":
 	kubectl "$@" create --filename -
 restore coordd-restore '{"name": "data"}' '' "$file" "$@"
 
-echo '== The data are restored. Starting the members; if that is interrupted, apply.sh finishes it.'
+echo '== The data is restored. Starting the members; if that is interrupted, apply.sh finishes it.'
 trap - EXIT
 exec "$manifests/apply.sh" "$@"

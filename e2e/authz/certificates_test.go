@@ -61,7 +61,7 @@ func (s site) testRenewCertificate(t *testing.T) {
 	s.expect(t, "! "+s.certified("kube-old")+"run --lock /registry/a -- true", "certificate has ended")
 	s.expect(t, "coordctl $root user delete kube")
 	s.expect(t, "! coordctl $root credentials refresh kube", "does not exist")
-	s.expect(t, "! coordctl $root credentials renew kube", "first delete or move the folder kube")
+	s.expect(t, "! coordctl $root credentials renew kube", "first delete or move the directory kube")
 }
 
 func (s site) testRefresh(t *testing.T) {
@@ -72,11 +72,11 @@ func (s site) testRefresh(t *testing.T) {
 
 	testenv.Must(t, os.WriteFile(filepath.Join(folder, "ca.pem"), nil, 0o600))
 	testenv.Must(t, os.WriteFile(filepath.Join(folder, "key.pem"), []byte("the shop's own"), 0o600))
-	s.expect(t, "coordctl $root credentials refresh shop", "Refreshed ca.pem in the folder shop", "key.pem stays unchanged")
+	s.expect(t, "coordctl $root credentials refresh shop", "Refreshed ca.pem in the directory shop", "key.pem stays unchanged")
 	s.expect(t, "! coordctl $root credentials refresh shop --certificate", "without cert.pem", "move key.pem away")
 
 	testenv.Must(t, os.Remove(filepath.Join(folder, "key.pem")))
-	s.expect(t, "coordctl $root credentials refresh shop --certificate", "Refreshed ca.pem, cert.pem, key.pem in the folder shop")
+	s.expect(t, "coordctl $root credentials refresh shop --certificate", "Refreshed ca.pem, cert.pem, key.pem in the directory shop")
 	s.expect(t, s.certified("shop")+"put /shop/a one")
 	s.expect(t, "coordctl --credentials shop-old get /shop/a", "one")
 }
@@ -105,9 +105,9 @@ func (s site) testLinksOutOfAFolder(t *testing.T) {
 	shared := link("ca.pem")
 	s.expect(t, "coordctl $root credentials renew linked")
 	harness.WriteFile(t, shared, []byte("old"))
-	s.expect(t, "! coordctl $root credentials renew linked", "link out of the folder", "coordctl secret ca")
+	s.expect(t, "! coordctl $root credentials renew linked", "link out of the directory", "coordctl secret ca")
 	if got := string(harness.ReadFile(t, shared)); got != "old" {
-		t.Errorf("the file outside the folder has %q", got)
+		t.Errorf("the file outside the directory has %q", got)
 	}
 	harness.WriteFile(t, shared, []byte(s.Coordctl(t, "secret", "ca", s.SecretFile)))
 	s.expect(t, "coordctl $root credentials refresh linked")
@@ -121,10 +121,10 @@ func (s site) testSlips(t *testing.T) {
 	s.expect(t, "coordctl $root credentials new slip --prefix /a/,/b/ --lock-prefix a/,b/", `--prefix "/a/,/b/" is one`, `--lock-prefix "a/,b/" is one`)
 	s.expect(t, "coordctl $root credentials refresh slip/")
 	if out := s.Coordctl(t, "credentials", "renew", "slip/"); strings.Contains(out, "Warning") {
-		t.Errorf("renew warns although it has found the folder:\n%s", out)
+		t.Errorf("renew warns although it has found the directory:\n%s", out)
 	}
 	const remedy = "credentials refresh slip --dir astray --certificate"
-	s.expect(t, "coordctl $root credentials renew slip --dir astray", "found no folder", "any certificate have ended", remedy)
+	s.expect(t, "coordctl $root credentials renew slip --dir astray", "found no directory", "any certificate have ended", remedy)
 	s.expect(t, "coordctl $root "+remedy, "cert.pem")
 }
 
@@ -133,7 +133,7 @@ func (s site) testRenewWithoutPassword(t *testing.T) {
 	s.Coordctl(t, "user", "add", "fleetlock", "--no-password")
 	s.expect(t, "! coordctl $root credentials renew fleetlock --dir "+folder, "cannot get one")
 	if _, err := os.Stat(folder); err == nil {
-		t.Error("the refused command has left a folder")
+		t.Error("the refused command has left a directory")
 	}
 	s.Coordctl(t, "user", "delete", "fleetlock")
 }
@@ -184,7 +184,7 @@ func (s site) testStaleAdministrator(t *testing.T, fresh string) {
 	s.expect(t, "coordctl --credentials stale credentials new lacking --locks", "lacks the CA", "refresh lacking")
 	s.expect(t, "coordctl --credentials stale credentials renew fresh")
 	if got := strings.Count(string(harness.ReadFile(t, filepath.Join(fresh, "ca.pem"))), "BEGIN"); got != 2 {
-		t.Errorf("the renewed folder has %d CAs, want 2", got)
+		t.Errorf("the renewed directory has %d CAs, want 2", got)
 	}
 }
 

@@ -144,7 +144,7 @@ func testStuckRollout(p *page, store *clientv3.Client) {
 	stuck.reboot(0, time.Now().Add(-25*time.Minute), 2, "down", "")
 	stuck.flush()
 	p.seesBadge("rollouts", "warn", "1 problem")
-	const arrived = `location.hash === "#/rollouts/web?id=" + $1 && document.body.innerText.includes("Needs a person")`
+	const arrived = `location.hash === "#/rollouts/web?id=" + $1 && document.body.innerText.includes("Needs an operator")`
 	p.visit("#/rollouts/")
 	p.await(arrived, stuck.id)
 	p.visit("#/overview/")

@@ -74,7 +74,7 @@ var changes = map[string]change{
 	"A single member that starts empty has an epoch":   {test: "TestTokensRiseWhenAMemberStartsEmpty"},
 	"Locks wait for a cluster that has lost its users": {test: "TestLeadBacksOffWhileUsersAreLost"},
 
-	"A folder of credentials must be all UTF-8":              {test: "TestGrammar"},
+	"A credentials directory must be all UTF-8":              {test: "TestGrammar"},
 	"The console imports UTF-16 only with a byte-order mark": {test: "TestConsole"},
 
 	"The package `locksmith` refuses holders from before bd9b51b6": {test: "TestPreinstRefusesOnlyOldHolders"},

@@ -126,7 +126,7 @@ func readBytes(r io.Reader, n uint32) ([]byte, error) {
 func checkEnd(r *bufio.Reader, sum []byte) error {
 	switch rest, err := r.Peek(len(sum) + 1); {
 	case err == nil:
-		return damaged("goes on after its end")
+		return damaged("continues after its end")
 	case len(rest) < len(sum) || !errors.Is(err, io.EOF):
 		return err
 	case !bytes.Equal(rest, sum):

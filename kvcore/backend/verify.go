@@ -119,7 +119,7 @@ func (v *verifier) read(id uint64) ([]byte, error) {
 	}
 	overflow := uint64(binary.NativeEndian.Uint32(page[overflowOffset:]))
 	if overflow >= v.pages-id {
-		return nil, damaged("page %d goes on for %d pages, of %d", id, overflow, v.pages)
+		return nil, damaged("page %d continues for %d pages, of %d", id, overflow, v.pages)
 	}
 	for next := id + 1; next <= id+overflow; next++ {
 		if err := v.claim(next); err != nil {

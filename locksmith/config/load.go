@@ -80,7 +80,7 @@ func Load(in Input) (*Loaded, error) {
 		case err != nil:
 			d.fail("config", "%w", err)
 		case len(data) == 0: // on purpose, or because a disk was full
-			d.Warnings = append(d.Warnings, path+" is empty and hides files of the same name in other folders")
+			d.Warnings = append(d.Warnings, path+" is empty and hides files of the same name in other directories")
 		default:
 			d.Files = append(d.Files, path)
 			d.file(path, data)

@@ -65,7 +65,7 @@ func (m *Move) Run(ctx context.Context) (s services.Service, outcome string, err
 
 	s, err = move.Run(ctx, s, target)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		text := "the move has not ended in time, and may go on: " + leader.DescribeLeader(&s)
+		text := "the move has not ended in time, and may continue: " + leader.DescribeLeader(&s)
 		return s, "", &advice.Error{Text: text, Hint: listHint(m.Name), Cause: err}
 	}
 	if err != nil {

@@ -99,10 +99,10 @@ func stillAwaited(p *plan.Plan, id string) (warnings []string) {
 		case m.ID != id:
 		case m.IsBroken() && m.Down:
 			warnings = append(warnings, "this accepts the failed units of "+m.Name()+", so other machines may now follow it. "+
-				"It still counts as down while a health check of its settings fails. To go on in any case, run: "+m.ForgetCommand(p.Group))
+				"It still counts as down while a health check of its settings fails. To continue in any case, run: "+m.ForgetCommand(p.Group))
 		case m.IsAbsent() && (m.Down || hasLaterStage(p.Machines, m.Stage)):
 			warnings = append(warnings, m.Name()+" does not respond, so others may still wait for it. "+
-				"To go on without it, run: "+m.ForgetCommand(p.Group))
+				"To continue without it, run: "+m.ForgetCommand(p.Group))
 		case m.Failed && hasLaterStage(p.Machines, m.Stage):
 			warnings = append(warnings, "later stages wait until "+m.Name()+" passes its health checks, or has their stage")
 		}

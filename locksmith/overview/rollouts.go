@@ -30,7 +30,7 @@ func (o *Overview) addRollout(r *report.Report) {
 	o.Rollouts = append(o.Rollouts, Rollout{ID: r.ID, Group: r.Group, State: string(r.State), Progress: r.Summary})
 	if r.State == report.Paused {
 		o.add(report.RolloutPaused, r.Group, r.ID, report.Decided("paused", r.Paused),
-			rolloutAdvice("to go on", "resume", r.ID), rolloutAdvice("to end it", "cancel", r.ID))
+			rolloutAdvice("to continue", "resume", r.ID), rolloutAdvice("to end it", "cancel", r.ID))
 	}
 	roots, names := o.rootsOf(r)
 	for i, p := range r.Problems {

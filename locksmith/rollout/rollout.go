@@ -82,7 +82,7 @@ func (r *Rollout) Action() string {
 func (r *Rollout) Ended(now time.Time) string {
 	switch {
 	case r.Canceled != nil:
-		return "it was canceled"
+		return "it was cancelled"
 	case r.Restored:
 		return "the store was restored or replaced since it was started"
 	case !now.Before(r.Expires):

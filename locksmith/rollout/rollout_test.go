@@ -254,7 +254,7 @@ func (s *site) lifeCycle() {
 		testenv.Must(s.T, err)
 	}
 	_, err = s.Resume(ctx, v.ID, noon)
-	s.fails(err, ErrConflict, "it was canceled")
+	s.fails(err, ErrConflict, "it was cancelled")
 	_, err = s.Resume(ctx, "nope", noon)
 	s.fails(err, ErrNotFound, "nope")
 

@@ -23,7 +23,7 @@ func (r *Record) howToForget() string {
 	case r == nil || !r.IsAbsent():
 		return ""
 	case r.isUnhealthy():
-		return "; repair " + r.Name() + " or, to go on beside it, run: " + r.ForgetCommand()
+		return "; repair " + r.Name() + " or, to continue while it is down, run: " + r.ForgetCommand()
 	}
 	return "; if " + r.Name() + " is gone for good, was reinstalled or no longer runs an agent, run: " + r.ForgetCommand()
 }

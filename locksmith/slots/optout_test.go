@@ -128,7 +128,7 @@ func testGroupsWithoutPolicy(t *testing.T, g *Group) {
 	wantRefusal(t, g, Record{ID: "b"}, RefusedCluster, "dead (silent), ill (unhealthy)")
 	forget(t, sibling(g, "a.b"), "dead")
 	limitCluster(t, g, 1)
-	wantRefusal(t, g, Record{ID: "b"}, RefusedCluster, "repair ill or, to go on beside it, run: locksmithctl --group z forget ill")
+	wantRefusal(t, g, Record{ID: "b"}, RefusedCluster, "repair ill or, to continue while it is down, run: locksmithctl --group z forget ill")
 }
 
 func testManyGroups(t *testing.T, g *Group) {

@@ -58,7 +58,7 @@ type Folder struct {
 func Read(dir string) (*Folder, error) {
 	f, err := read(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("credentials: %w; give a folder that 'coordctl credentials new' has made", err)
+		return nil, fmt.Errorf("credentials: %w; give a directory that 'coordctl credentials new' has made", err)
 	} else if err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
@@ -139,10 +139,10 @@ func (f *Folder) tls() *tls.Config {
 			}
 			cert := state.PeerCertificates[0] // a server always has one
 			if _, err := cert.Verify(x509.VerifyOptions{Roots: last.Load(), DNSName: serverName}); err != nil {
-				why := fmt.Errorf("%s does not accept its certificate, which is from %q: it belongs to another cluster, or the secret has changed and the folder needs the new %s",
+				why := fmt.Errorf("%s does not accept its certificate, which is from %q: it belongs to another cluster, or the secret has changed and the directory needs the new %s",
 					filepath.Join(f.Dir, CAFile), cert.Issuer.CommonName, CAFile)
 				if errors.As(err, new(x509.HostnameError)) {
-					why = fmt.Errorf("a folder of credentials needs the name %s in the server's certificate: %v", serverName, err)
+					why = fmt.Errorf("a credentials directory needs the name %s in the server's certificate: %v", serverName, err)
 				}
 				return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: why}
 			}

@@ -50,7 +50,7 @@ func TestPrograms(t *testing.T) {
 	}
 }
 
-// The workers of docs/first-steps/first-shards.md need only the names below "mail".
+// The workers of docs/guides/shards.md need only the names below "mail".
 func TestShareWithTheLeastCredentials(t *testing.T) {
 	client, err := recipes.Connect(t.Context(), startStore(t).newCredentials(t, "mail/"))
 	testenv.Must(t, err)

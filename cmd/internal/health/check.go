@@ -135,7 +135,7 @@ func (f *facts) rollingRestart() safety.RollingRestart {
 	return safety.PlanRollingRestart(f.members.value.ObserveMembersResponse, f.now)
 }
 
-var errNotCurrent = errors.New("no member has confirmed that its data are current")
+var errNotCurrent = errors.New("no member has confirmed that its data is current")
 
 // confirmInterval is the pause before a member without a leader is asked again.
 const confirmInterval = 100 * time.Millisecond

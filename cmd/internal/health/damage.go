@@ -114,7 +114,7 @@ func (v memberView) oneDiffers(id uint64, now time.Time) Problem {
 	}
 	m := v.member(id)
 	if m == nil {
-		p.Remedy = "That member has left the cluster. 'coordctl alarm disarm' ends all alarms, so mend the others first."
+		p.Remedy = "That member has left the cluster. 'coordctl alarm disarm' ends all alarms, so fix the others first."
 		return p
 	}
 	switch why := safety.WhyNotRestart(v.ObserveMembersResponse, m, now); {

@@ -144,7 +144,7 @@ func memberKinds() []Kind {
 			"If the clusters are unrelated, correct the endpoints or --join. Otherwise save a snapshot of each, and choose the one to keep. " +
 				"Stop the machines of the other one, move their data aside, and let them join as new members. Its writes are then only in its snapshot.", []string{"CoorddOtherCluster"},
 		}, {
-			DataFilesGone, Members, Critical, "Files of a running member were deleted or replaced. It still serves, and loses these data when it stops.",
+			DataFilesGone, Members, Critical, "Files of a running member were deleted or replaced. It still serves, and loses this data when it stops.",
 			"Do not stop it or reboot its machine before you have saved a snapshot. Then follow " + rebuildPage + "#the-files-of-a-running-member-are-gone.",
 			[]string{"CoorddDataFilesGone"},
 		}, {
@@ -249,7 +249,7 @@ func spaceKinds() []Kind {
 			"Raise the limit if the store has room. A deletion lowers its keys and bytes, but only a compaction frees its history.", []string{"CoorddLimitNearlyReached"},
 		}, {
 			StoreFragmented, Space, Warning, "A store file has more than 95 MiB, and more than half of it is free space.",
-			"Defragment it. No data are lost.", []string{"CoorddFragmented"},
+			"Defragment it. No data is lost.", []string{"CoorddFragmented"},
 		}, {
 			BackupOld, Backup, Warning, "The continuous backup has not been complete for 5 minutes.",
 			"Read its log, and start 'coordctl backup run' again. If you have ended it for good, 'coordctl backup forget' ends this warning.", []string{"CoorddBackupOld"},
@@ -284,7 +284,7 @@ func recipeKinds() []Kind {
 			ServiceNotConfined, Services, Warning, "The election cannot keep a part or a process of a service to one machine.",
 			"Do on each machine what the cause says. After a change of a unit, run systemctl daemon-reload.", nil,
 		}, {
-			ServicePartFailed, Services, Warning, "A part of a service has failed on the leader, and the service goes on without it.",
+			ServicePartFailed, Services, Warning, "A part of a service has failed on the leader, and the service continues without it.",
 			"Repair the part, and start it. To fail over instead, name the part in Requires= of the service.", nil,
 		}, {
 			ServiceSettingConflict, Services, Warning, "A setting of an elected service, or of a unit that requires it, does not go with the election.",
@@ -368,7 +368,7 @@ func fleetKinds() []fleetKind {
 		}},
 		{"No machine of {group} reboots.", Kind{
 			RebootsPaused, Machines, Warning, "An operator, the circuit breaker or a limit of 0 stops the reboots of a group, or of all groups.",
-			"Let reboots go on when the reason is gone.", []string{"RebootsPaused"},
+			"Let reboots continue when the reason is gone.", []string{"RebootsPaused"},
 		}},
 		{"The key {subject} cannot be read.", Kind{
 			RecordDamaged, Machines, Warning, "A key of locksmith cannot be read. If it is a slot or a policy, no machine gets a slot.",
@@ -381,16 +381,16 @@ func fleetKinds() []fleetKind {
 		}},
 		{"Rollout {subject} of {group} cannot finish, because a machine has failed.", Kind{
 			RolloutFailed, Rollouts, Critical, "A machine of a rollout has failed.",
-			"Repair the machine and try again, or go on without it.",
+			"Repair the machine and try again, or continue without it.",
 			[]string{"RebootFailed", "RebootRolloutFailed"},
 		}},
 		{"Rollout {subject} of {group} cannot finish without you.", Kind{
-			RolloutStuck, Rollouts, Warning, "A machine of a rollout cannot go on without a person.",
-			"End what it waits for, or go on without it.", nil,
+			RolloutStuck, Rollouts, Warning, "A machine of a rollout cannot continue without an operator.",
+			"End what it waits for, or continue without it.", nil,
 		}},
 		{"Rollout {subject} of {group} is held back by a pause.", Kind{
 			RolloutPaused, Rollouts, Warning, "A pause holds a rollout back.",
-			"Let it go on when the reason is gone, or cancel it.", nil,
+			"Let it continue when the reason is gone, or cancel it.", nil,
 		}},
 	}
 }

@@ -83,7 +83,7 @@ func (v memberView) adviseShrink(p Problem) Problem {
 	}
 	p.Remedy = "The members that work have room."
 	if plan.defragment {
-		p.Remedy = "Release the free space in the store files. No data are lost."
+		p.Remedy = "Release the free space in the store files. No data is lost."
 	}
 	if plan.compact {
 		p.Remedy = "Give up the history, and release its space. Current values stay."

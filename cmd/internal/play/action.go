@@ -131,13 +131,13 @@ func (p *Playground) resume(n *node, was process, now view) (err error) {
 	text := " starts. It reads its log" + now.ifOthers(", and the leader sends what it missed.", ", which has every acknowledged write.")
 	switch was {
 	case frozen:
-		text = " goes on where it was frozen. It does not know how much time has passed."
+		text = " continues where it was frozen. It does not know how much time has passed."
 		n.Signal(syscall.SIGCONT)
 		p.setProcess(n, running)
 	case wiped:
 		text = " starts with an empty disk. " + now.ifOthers(
 			"It has forgotten for whom it voted, so it joins as a new machine. It gets all data if a majority runs.",
-			"It had the only copy, so all data are lost: this is a new cluster.")
+			"It had the only copy, so all data is lost: this is a new cluster.")
 		err = p.start(n)
 	case stopped:
 		err = p.start(n)

@@ -127,7 +127,7 @@ func (m *Machine) pauseIfAsked(slot *slots.Slot) {
 		return
 	}
 	m.set(paused)
-	m.addEvent(act, "%s has the slot, and its reboot agent freezes just before the reboot. The machine itself goes on.")
+	m.addEvent(act, "%s has the slot, and its reboot agent freezes just before the reboot. The machine itself keeps running.")
 	retry.Sleep(m.p.ctx, pauseBefore)
 	if err := slot.Unlock(m.p.ctx, "playground", m.Name+" does not answer", time.Now()); err != nil {
 		return // the playground ends

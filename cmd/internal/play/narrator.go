@@ -95,15 +95,15 @@ func (v view) lost(name string) string {
 	case gone.Seat != votes:
 		return "It has no vote, so the majority does not need it."
 	case voters == 1:
-		return "It is the only member, so nobody answers until it is back. A cluster of three would go on."
+		return "It is the only member, so nobody answers until it is back. A cluster of three would continue."
 	case runs < majorityOf(voters):
 		return fmt.Sprintf("Only %d of %d members can answer. That is no majority, so the cluster accepts no writes: "+
-			"what a minority decides, the others could contradict. Writes go on when %d members run.",
+			"what a minority decides, the others could contradict. Writes continue when %d members run.",
 			runs, voters, majorityOf(voters))
 	case v.leader().Name == name:
 		return "It was the leader, and every write goes through the leader. The others must elect another one."
 	}
-	return fmt.Sprintf("%d of %d members can answer. That is a majority, so writes go on if they reach each other.",
+	return fmt.Sprintf("%d of %d members can answer. That is a majority, so writes continue if they reach each other.",
 		runs, voters)
 }
 

@@ -78,7 +78,7 @@ func TestLost(t *testing.T) {
 		{three, "a", "must elect another one"},
 		{three, "b", "2 of 3 members can answer. That is a majority"},
 		{two, "b", "Only 1 of 3 members can answer"},
-		{two, "b", "Writes go on when 2 members run"},
+		{two, "b", "Writes continue when 2 members run"},
 		{two, "c", "2 of 3 members can answer. That is a majority"},
 		{view{member("a", leader, 2, 9)}, "a", "It is the only member"},
 		{append(slices.Clone(two), standby), "b", "Only 1 of 3 members can answer"},

@@ -24,7 +24,7 @@ func (s *Report) FirstStep() string {
 			"It says how to give the members a CA of their own, and how to move to a secret")
 	}
 	if silent := s.Names(func(m Machine) bool { return m.IsSilent }); silent != "" {
-		return "The move to a secret needs all machines, so first mend " + silent
+		return "The move to a secret needs all machines, so first fix " + silent
 	}
 	return s.restart.Advise("Follow docs/guides/protect-open-cluster.md: give all machines the same secret, " +
 		"and restart each with --secret-file and --allow-plain, one after the other")
@@ -167,11 +167,11 @@ func (s *Report) nextOfMove(open string) Step {
 func (s *Report) nextOfChange() string {
 	if users := s.union(func(m Machine) []string { return m.OldCertificateUsers }); len(users) > 0 {
 		return "Next: run 'coordctl credentials refresh' for the users that have lately been connected with a certificate of an old line: " +
-			strings.Join(users, ", ") + ". Copy their folders, and restart their programs. Clients that are off are not listed. Then delete the other lines."
+			strings.Join(users, ", ") + ". Copy their directories, and restart their programs. Clients that are off are not listed. Then delete the other lines."
 	}
 	return fmt.Sprintf("Next: if %s is the old secret, give all clients the new ca.pem with 'coordctl credentials refresh', and %s. "+
 		"Only then move the new line to the top, or they fail when they next connect. "+
-		"If it is the new one, refresh the folders that have a certificate, then delete the other lines.", s.Machines[0].Fingerprints[0], RestartClients)
+		"If it is the new one, refresh the directories that have a certificate, then delete the other lines.", s.Machines[0].Fingerprints[0], RestartClients)
 }
 
 // SwitchOrder puts the leader last. If TLS does not pass between the machines, the switch then cuts off only one follower.

@@ -45,22 +45,22 @@ func (s *Storage) Advise(seen identity.Sighting) string {
 		return advice + "To keep that cluster, start its machines, or restore a backup. " +
 			"To begin an empty cluster instead, make sure that the old one never runs again, and on each machine that says this, " + s.adviseSetAside(seen)
 	case seen.Kind == identity.Replaced:
-		return advice + "To give up these data and join the restored cluster, on each machine that says this, " + s.adviseSetAside(seen) + ". " +
-			s.compareRevisions(seen) + "To go back to these data and lose the writes since the restore, you need most of the old voters. " +
+		return advice + "To give up this data and join the restored cluster, on each machine that says this, " + s.adviseSetAside(seen) + ". " +
+			s.compareRevisions(seen) + "To go back to this data and lose the writes since the restore, you need most of the old voters. " +
 			"First stop all machines of the restored cluster, also its observers, then move their data away, and start them again. " +
 			"If one of them is gone for good, " + adviseOneStart(identity.ConfirmFlag+" "+s.PeerURLs[0], "COORDD_MOVED_TO", s.PeerURLs[0])
 	case !identity.IsOnlyVoter(s.Store.Members(), s.MemberID):
-		return advice + "If these data are the copy, " + s.adviseSetAside(seen) + ". If they are the original, do that with the copy, and start the other voters. " +
+		return advice + "If this data is the copy, " + s.adviseSetAside(seen) + ". If it is the original, do that with the copy, and start the other voters. " +
 			"If this machine still waits then, " + adviseOneStart(identity.ConfirmFlag+" "+s.PeerURLs[0], "COORDD_MOVED_TO", s.PeerURLs[0])
 	}
-	return advice + "To give up these data and join the others, " + s.adviseSetAside(seen) + ". " + s.compareRevisions(seen) +
-		"To go on with these data and lose those of the others, first stop all other members, then move their data away, and start them again. " +
+	return advice + "To give up this data and join the others, " + s.adviseSetAside(seen) + ". " + s.compareRevisions(seen) +
+		"To continue with this data and lose that of the others, first stop all other members, then move their data away, and start them again. " +
 		"If this machine still waits then, because one of them is gone for good, " + adviseOneStart("--force-new-cluster", "COORDD_FORCE_NEW_CLUSTER", "true")
 }
 
 // compareRevisions says what an operator must know before preferring the data of this machine.
 func (s *Storage) compareRevisions(seen identity.Sighting) string {
-	known := fmt.Sprintf("These data have revision %d", s.Store.Revision())
+	known := fmt.Sprintf("This data has revision %d", s.Store.Revision())
 	if seen.Revision > 0 {
 		known += fmt.Sprintf(", and the other machine had revision %d then", seen.Revision)
 	}

@@ -60,8 +60,8 @@ func (s *Storage) erasedError(seen identity.Sighting) error {
 	initialCluster := s.Name + "=" + strings.Join(s.PeerURLs, ","+s.Name+"=") + ",peer-of-" + s.Name + "=" + seen.Where
 	return fmt.Errorf("coordd: this member began empty beside its cluster, so it does not serve: %v. "+
 		"If its disk is not mounted, or --data-dir is wrong, correct that. "+
-		"If the other cluster has begun while this member's directory was missing, these data are the real ones: keep them. "+
-		"If its data are lost, stop its service, and set `%s --initial-cluster %s` for one start, without --force-new-cluster. "+
+		"If the other cluster has begun while this member's directory was missing, this is the real data: keep it. "+
+		"If its data is lost, stop its service, and set `%s --initial-cluster %s` for one start, without --force-new-cluster. "+
 		"Only then move its present data (revision %d) aside, and start it: `%s`. "+
 		"To keep its present data and give up the other cluster, stop that cluster's members permanently, and delete the file %s. "+
 		"See docs/guides/rebuild-member.md#the-first-member-has-lost-its-data",

@@ -172,7 +172,7 @@ func (s *Storage) act(ctx context.Context, d identity.Decision) (why string, err
 		s.Logger.Info("this machine puts its log aside and becomes an observer", "reason", d.Why)
 		err = s.becomeObserver(0)
 	case identity.Split:
-		s.Logger.Warn("these data are a copy; this machine puts their log aside and becomes an observer", "reason", d.Why)
+		s.Logger.Warn("this data is a copy; this machine puts its log aside and becomes an observer", "reason", d.Why)
 		err = s.becomeObserver(member.RandomID())
 	}
 	if err != nil {

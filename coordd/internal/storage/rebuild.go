@@ -24,7 +24,7 @@ var ErrNoHealthyPeer = errors.New("coordd: no other member is available for the 
 // otherwise tells the user what to do when no other member helps.
 const otherwise = "Start them; if they are permanently lost, compare the revision of a member that is whole ('coordctl check data') " +
 	"with that of the backup ('coordctl backup list' or 'coordctl snapshot status'). " +
-	"If the backup is newer, restore it with 'coordctl snapshot restore'; otherwise let that member go on alone with --force-new-cluster"
+	"If the backup is newer, restore it with 'coordctl snapshot restore'; otherwise let that member continue alone with --force-new-cluster"
 
 // rebuild rebuilds one member from the others. Each step is durable before the next one starts, so
 // the rebuild can be restarted after any step.
@@ -53,7 +53,7 @@ func (r *rebuild) run(ctx context.Context) (err error) {
 	r.ClusterID, r.MemberID = r.report.Identity.Cluster, r.report.Identity.Member
 	diagnosis := r.report.Diagnosis()
 	if diagnosis == damage.Sound || diagnosis == damage.NoData && r.Joins() {
-		r.Logger.Info("the data are not damaged, so there is nothing to rebuild; remove " + damage.RebuildFlag + " from the command line")
+		r.Logger.Info("the data is not damaged, so there is nothing to rebuild; remove " + damage.RebuildFlag + " from the command line")
 		return nil
 	}
 	r.Logger.Warn("rebuilding this member from the others; remove "+damage.RebuildFlag+" from the command line", "damage", r.report.Where(), "means", r.report.Meaning())

@@ -28,7 +28,7 @@
       register: locksmith_credentials
       no_log: true
 
-    - name: Create the folder of the credentials
+    - name: Create the directory of the credentials
       ansible.builtin.file:
         path: /etc/locksmith/credentials
         state: directory
@@ -42,7 +42,7 @@
       loop: "{{ locksmith_credentials.results[:-1] }}"
       no_log: true
 
-    - name: Write the password, which completes the folder
+    - name: Write the password, which completes the directory
       ansible.builtin.copy:
         content: "{{ locksmith_credentials.results[-1].content | b64decode }}"
         dest: /etc/locksmith/credentials/password

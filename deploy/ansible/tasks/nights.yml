@@ -48,7 +48,7 @@
       changed_when: false
       failed_when: locksmith_dry_run.rc == 2 # a rollout that runs now is no failure
 
-    - name: Create the folders for the settings of each night
+    - name: Create the directories for the settings of each night
       ansible.builtin.file:
         path: /etc/systemd/system/locksmith-night@{{ item[0] }}.{{ item[1] }}.d
         state: directory

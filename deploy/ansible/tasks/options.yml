@@ -1,5 +1,5 @@
 ---
-- name: Create the folder for the options of updates
+- name: Create the directory for the options of updates
   ansible.builtin.file:
     path: /etc/systemd/system/locksmith-apt-upgrade.service.d
     state: directory

@@ -89,7 +89,7 @@ func (a *Agent) awaitUpdate(ctx context.Context, now time.Time) (time.Duration, 
 	if errors.Is(err, slots.ErrNotHeld) {
 		a.pipeline.Drop()
 	}
-	a.Warn("cannot confirm the slot; the update goes on", err)
+	a.Warn("cannot confirm the slot; the update continues", err)
 
 	if err := a.updater.Poll(ctx, now); err != nil {
 		return 0, err

@@ -54,7 +54,7 @@ const (
 	RolloutScheduled Code = "rollout-scheduled" // the rollout has not begun
 	RolloutStaggered Code = "rollout-staggered" // the machines of a large rollout join the queue one after another
 	RolloutPaused    Code = "rollout-paused"    // the rollout is paused
-	RolloutExpired   Code = "rollout-expired"   // the rollout has expired while it was paused, and nobody has canceled it
+	RolloutExpired   Code = "rollout-expired"   // the rollout has expired while it was paused, and nobody has cancelled it
 	RolloutEnded     Code = "rollout-ended"     // the rollout asks nothing more of the machine
 	RolloutRefused   Code = "rollout-refused"   // the agent does not follow the rollout
 )

@@ -169,7 +169,7 @@ func (f *findings) announceHalt(r *report.Report, l *ledger, news []*Event) bool
 		return l.hasTold(scope, name)
 	}
 	for _, e := range news {
-		e.Summary = "the rollout cannot go on without you: " + result(r)
+		e.Summary = "the rollout cannot continue without you: " + result(r)
 	}
 	f.add(scope, name, nil)
 	return true
@@ -241,7 +241,7 @@ func result(r *report.Report) string {
 	}
 	switch {
 	case r.Canceled != nil:
-		return text + "; " + report.Decided("canceled", r.Canceled)
+		return text + "; " + report.Decided("cancelled", r.Canceled)
 	case r.State == report.Canceled:
 		return text + "; " + r.Rollout.Ended(r.Now)
 	}

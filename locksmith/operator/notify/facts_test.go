@@ -82,7 +82,7 @@ func testOneMessageForAHalt(w *world) {
 	v := w.start(rollout.Request{})
 	w.expect(n, "rollout_started")
 	w.progress(v, "web-1", 1, rollout.Failed, "nginx is down")
-	w.expect(n, "machine_failed the rollout cannot go on without you: 0 of 1 done, 1 failed")
+	w.expect(n, "machine_failed the rollout cannot continue without you: 0 of 1 done, 1 failed")
 	if e := w.expect(n, "rollout_failed"); !e[0].Repeats {
 		w.Errorf("the event is not marked as a repeat: %+v", e[0])
 	}

@@ -320,7 +320,7 @@ func testOtherRollouts(w *world) {
 	_, err := rollout.NewStore(w.client, w.Name()).Cancel(w.Context(), v.ID, rollout.Decision{By: "bob", Reason: "a typo", At: w.now})
 	testenv.Must(w, err)
 	w.now = w.now.Add(2 * time.Hour)
-	w.expect(n, "rollout_canceled canceled by bob: a typo")
+	w.expect(n, "rollout_canceled cancelled by bob: a typo")
 	w.progress(w.start(rollout.Request{}), "web-1", 1, rollout.Done, "")
 	w.expect(n, "rollout_started", "rollout_done 1 of 1 done")
 	w.start(rollout.Request{Expires: w.now.Add(time.Minute)})

@@ -71,7 +71,7 @@ func Start(w io.Writer, r *report.Report, dryRun bool) {
 	}
 	printExpectedEnd(w, r)
 	if r.State.IsOutcome() {
-		fmt.Fprintln(w, "No machine can begin without a person.")
+		fmt.Fprintln(w, "No machine can start until an operator acts.")
 	}
 	if dryRun {
 		printTargets(w, r.Targets)
@@ -116,16 +116,16 @@ func printProgress(w io.Writer, r *report.Report, withBar bool) {
 	case report.Scheduled:
 		fmt.Fprintf(w, "It begins %s.\n", fromNow(r.Begins, r.Now))
 	case report.Paused:
-		fmt.Fprintf(w, "It is %s\nTo go on, run: locksmithctl rollout resume %s\n", line.Printable(report.Decided("paused", r.Paused)), input.ShellWord(r.ID))
+		fmt.Fprintf(w, "It is %s\nTo continue, run: locksmithctl rollout resume %s\n", line.Printable(report.Decided("paused", r.Paused)), input.ShellWord(r.ID))
 	case report.Failed, report.Stuck:
-		fmt.Fprintf(w, "No machine can go on while the problems below last. The rollout stays open until %s.\n",
+		fmt.Fprintf(w, "No machine can continue while the problems below last. The rollout stays open until %s.\n",
 			human.Time(r.Expires.Local()))
 		fmt.Fprintf(w, "To end it, run: locksmithctl rollout cancel %s\n", input.ShellWord(r.ID))
 	case report.Done:
 		fmt.Fprintf(w, "It took %s.\n", human.Age(r.Ended.Sub(r.Begins)))
 	case report.Canceled:
 		if r.Canceled != nil {
-			fmt.Fprintf(w, "It was %s\n", line.Printable(report.Decided("canceled", r.Canceled)))
+			fmt.Fprintf(w, "It was %s\n", line.Printable(report.Decided("cancelled", r.Canceled)))
 		} else {
 			fmt.Fprintf(w, "It has ended: %s.\n", r.Rollout.Ended(r.Now))
 		}
@@ -166,7 +166,7 @@ func printExpectedEnd(w io.Writer, r *report.Report) {
 	case len(r.Unforeseen) > 0:
 		fmt.Fprintf(w, "Expected end: unknown, because of %s. At the earliest %s.\n", Few(r.Unforeseen), fromNow(r.ExpectedEnd, r.Now))
 	case len(r.Problems) > 0:
-		fmt.Fprintf(w, "Expected end: %s, for the machines that can go on.\n", fromNow(r.ExpectedEnd, r.Now))
+		fmt.Fprintf(w, "Expected end: %s, for the machines that can continue.\n", fromNow(r.ExpectedEnd, r.Now))
 	default:
 		fmt.Fprintf(w, "Expected end: %s.\n", fromNow(r.ExpectedEnd, r.Now))
 	}

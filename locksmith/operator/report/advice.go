@@ -63,9 +63,9 @@ func DamageAdvice(d *slots.DamagedError) Advice {
 // LimitAdvice returns the command that lets one machine of a group or, with "", of the cluster go down.
 func LimitAdvice(group string) Advice {
 	if group == "" {
-		return Advice{"to go on", "locksmithctl policy --cluster --max 1"}
+		return Advice{"to continue", "locksmithctl policy --cluster --max 1"}
 	}
-	return Advice{"to go on", "locksmithctl --group " + input.ShellWord(group) + " set-max 1"}
+	return Advice{"to continue", "locksmithctl --group " + input.ShellWord(group) + " set-max 1"}
 }
 
 // UpdateCommand returns the command that updates a group now.

@@ -84,7 +84,7 @@ func (rd *Reader) PauseCaveats(ctx context.Context, group string) (c Caveats) {
 			u.EarlierAgents = append(u.EarlierAgents, fleet.Groups[name].OutdatedAgents()...)
 		}
 	}
-	c.warn("other groups go on rebooting:", u.Groups, pauseCluster)
+	c.warn("other groups continue rebooting:", u.Groups, pauseCluster)
 	c.warn("it may be too late for these machines, which have a slot:", u.Begun, "")
 	if len(u.EarlierAgents) > 0 {
 		c.Warnings = append(c.Warnings, plan.OutdatedWarning(u.EarlierAgents))
@@ -180,7 +180,7 @@ func (rd *Reader) RolloutCaveats(ctx context.Context, v *rollout.View, fleet *sl
 	c.warn("these machines have a request of their own, and reboot anyway:", u.OwnRequests, pause)
 	c.warn("these agents follow no rollouts, and wait for this one only if their user may read "+rollout.Prefix(rd.prefix)+":", u.NotFollowing, "")
 	c.warn("FleetLock clients are in no rollout, and reboot anyway:", u.FleetLock, pause)
-	c.warn("machines of other groups want a reboot, and go on:", u.Groups, pauseCluster)
+	c.warn("machines of other groups want a reboot, and continue:", u.Groups, pauseCluster)
 	return c
 }
 

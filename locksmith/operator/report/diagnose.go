@@ -158,7 +158,7 @@ func outlook(m *plan.Machine) string {
 	case m.Reasons.Has(reason.StayedUp): // that reason says it
 		return ""
 	case m.RecoversAlone():
-		return ". It goes on when its checks pass"
+		return ". It continues when its checks pass"
 	case plan.HasFailedUpdate(m.Holder), m.Reasons.Has(reason.OldRelease):
 		return ". It keeps its slot even if its checks pass"
 	case m.Holder.IsFailedRestart():

@@ -175,7 +175,7 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		return
 	}
 	if j.IsLarge() && slices.ContainsFunc(m.Reasons, func(r reason.Reason) bool { return j.isOutdated(m, r) }) {
-		m.because(reason.Other, "its agent notices within a minute that the rollout goes on")
+		m.because(reason.Other, "its agent notices within a minute that the rollout continues")
 	} else if j.isUnforeseen(m, progress, seen) {
 		j.doubtEnd(m.Name)
 	}
@@ -374,13 +374,13 @@ func (j *judge) record(m *Machine, p *Problem) {
 	if p.Kind == KindMissing { // to forget it does not always help the rollout
 		p.Advice = nil
 	}
-	skip := Advice{"to go on without it", j.command("skip", m)}
+	skip := Advice{"to continue without it", j.command("skip", m)}
 	if m.State == rollout.Failed && p.Reasons.Has(reason.Standby) { // a skip would leave the bad version on the standbys
 		skip = Advice{"to cancel the rollout", shell.Locksmithctl("rollout cancel", j.ID)}
 	}
 	seen := j.planned.Get(m.Identity())
 	if j.isAwaitedAfterSkip(m, p) {
-		p.Advice = append(p.Advice, Advice{"to go on, first", seen.ForgetCommand(j.Group)})
+		p.Advice = append(p.Advice, Advice{"to continue, first", seen.ForgetCommand(j.Group)})
 		skip.When = "and then also"
 	}
 	if seen != nil && seen.Holder != nil {

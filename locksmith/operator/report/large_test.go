@@ -29,7 +29,7 @@ func TestOutdatedReasonsAreReplaced(t *testing.T) {
 			t.Errorf("the reason %s is shown as %q, want %q", code, got, want)
 		}
 	}
-	const behind = "its agent notices within a minute that the rollout goes on"
+	const behind = "its agent notices within a minute that the rollout continues"
 	check(reason.Canary, "as reported")
 	f.progress("canary", rollout.Done, "")
 	check(reason.Canary, behind)

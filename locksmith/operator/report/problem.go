@@ -105,7 +105,7 @@ func DiagnosePause(group string, pause *slots.Pause) Problem {
 	if group != "" {
 		what, flags = "group "+group, "--group "+input.ShellWord(group)
 	}
-	p := Problem{Kind: KindPaused, Since: pause.Since, Advice: []Advice{{"to go on", "locksmithctl resume " + flags}}}
+	p := Problem{Kind: KindPaused, Since: pause.Since, Advice: []Advice{{"to continue", "locksmithctl resume " + flags}}}
 	p.Because(reason.Paused, withReasons(what+" is paused by "+pause.By, pause.Reason))
 	return p
 }

@@ -280,7 +280,7 @@ func reasonsOf(p *rollout.Progress) reason.List {
 	return reason.List{p.Reason}
 }
 
-// Decided returns a text such as "canceled by root@laptop: the wrong group".
+// Decided returns a text such as "cancelled by root@laptop: the wrong group".
 func Decided(what string, d *rollout.Decision) string {
 	if d.By != "" {
 		what += " by " + d.By

@@ -30,7 +30,7 @@ const (
 )
 
 func main() {
-	folder := flag.String("credentials", "", "a folder from 'coordctl credentials new' (default: $COORDD_CREDENTIALS)")
+	folder := flag.String("credentials", "", "a directory from 'coordctl credentials new' (default: $COORDD_CREDENTIALS)")
 	listen := flag.String("listen", "127.0.0.1:0", "an address at which the other copies can reach this one")
 	flag.Parse()
 	if err := run(*folder, *listen); err != nil {

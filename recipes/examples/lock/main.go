@@ -20,8 +20,8 @@ import (
 )
 
 func main() {
-	folder := flag.String("credentials", os.Getenv(credentials.Variable), "a folder from 'coordctl credentials new'")
-	endpoints := flag.String("endpoints", "", "the members, separated by commas (default: those of the folder, or 127.0.0.1:2379)")
+	folder := flag.String("credentials", os.Getenv(credentials.Variable), "a directory from 'coordctl credentials new'")
+	endpoints := flag.String("endpoints", "", "the members, separated by commas (default: those of the directory, or 127.0.0.1:2379)")
 	path := flag.String("report", "report.txt", "the file that the lock protects")
 	flag.Parse()
 	if err := run(*folder, *endpoints, *path); err != nil {

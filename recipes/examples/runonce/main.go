@@ -19,8 +19,8 @@ import (
 )
 
 func main() {
-	folder := flag.String("credentials", os.Getenv(credentials.Variable), "a folder from 'coordctl credentials new'")
-	endpoints := flag.String("endpoints", "", "the members, separated by commas (default: those of the folder, or 127.0.0.1:2379)")
+	folder := flag.String("credentials", os.Getenv(credentials.Variable), "a directory from 'coordctl credentials new'")
+	endpoints := flag.String("endpoints", "", "the members, separated by commas (default: those of the directory, or 127.0.0.1:2379)")
 	flag.Parse()
 	if err := run(*folder, *endpoints); err != nil {
 		log.Fatal(err)

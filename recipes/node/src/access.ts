@@ -1,11 +1,11 @@
 // Where the members are, and who the client is.
 
-/** How to reach a cluster. What is not given comes from the credentials folder. */
+/** How to reach a cluster. What is not given comes from the credentials directory. */
 export interface Access {
   /** URLs of the members, by default http://127.0.0.1:2379. A string separates them by commas or white space. */
   endpoints?: string | readonly string[] | undefined;
   /**
-   * A folder with the files endpoints, user, password and ca.pem, and optionally tls.crt and tls.key.
+   * A directory with the files endpoints, user, password and ca.pem, and optionally tls.crt and tls.key.
    * It is read again for each connection and login.
    * Without `endpoints`, `user` and `tls`, the default is the environment variable COORDD_CREDENTIALS.
    *

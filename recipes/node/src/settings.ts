@@ -107,7 +107,7 @@ export class Settings {
   /** Explains why the certificate of a member is not accepted. */
   explainUntrusted(cause: string): string {
     if (!this.#cas) return cause;
-    const advice = "it belongs to another cluster, or the secret has changed and the folder needs the new ca.pem";
+    const advice = "it belongs to another cluster, or the secret has changed and the directory needs the new ca.pem";
     return `${this.#cas.path} does not accept its certificate (${cause}): ${advice}`;
   }
 

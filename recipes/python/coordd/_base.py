@@ -47,7 +47,7 @@ class BaseClient(Generic[LockT]):
 
         endpoints: URLs of the members, by default http://127.0.0.1:2379. A string separates them by commas or white
             space.
-        credentials: a folder with the files endpoints, user, password and ca.pem, for what the other arguments leave
+        credentials: a directory with the files endpoints, user, password and ca.pem, for what the other arguments leave
             out. It is read again for each connection and login. Without endpoints, user and tls, the default is the
             variable COORDD_CREDENTIALS. docs/reference/credentials-folder.md of coordd describes the files, and how
             long a waiter waits for a changed password. One that is missing or malformed raises OSError or ValueError.

@@ -101,7 +101,7 @@ class Trust:
             self._unnamed.discard(address)
             error.strerror = (
                 f"{self._path} does not accept its certificate ({error.verify_message}): it belongs to another cluster,"
-                " or the secret has changed and the folder needs the new ca.pem"
+                " or the secret has changed and the directory needs the new ca.pem"
             )
             raise
 

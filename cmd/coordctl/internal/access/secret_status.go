@@ -32,7 +32,7 @@ It exits with 1 while the next step is not safe: if the machines differ, a membe
 or an observer of --lost can get a vote.
 Observers that are off or cut off are not listed: check that none is missing.
 
-A stolen machine may go on as an observer after 'member remove', until its secret is deleted. Name it with --lost.`,
+A stolen machine may continue as an observer after 'member remove', until its secret is deleted. Name it with --lost.`,
 		Example: `  coordctl secret status
   coordctl secret status --lost n4`,
 		Formats: output.RecordFormats,

@@ -23,5 +23,5 @@ func requireLocalPath(path string) error {
 
 	// A URL can contain a password, so the message has only its beginning.
 	return exit.BadArguments("%q is no local path, and coordctl keeps backups only in local files. To copy them to another site, "+
-		"see docs/guides/lost-site.md. For a local folder of that name, write %q", place+":/…", "./"+place+":/…")
+		"see docs/guides/lost-site.md. For a local directory of that name, write %q", place+":/…", "./"+place+":/…")
 }

@@ -95,7 +95,7 @@ func restoreMember(r cli.Request, cfg datatool.RestoreConfig, at string, revisio
 	log.finish(r)
 	printNextSteps(r, cfg)
 	for _, seen := range (datatool.DataDir{Data: cfg.DataDir}).SightingsAside() {
-		r.Notef("Warning: %s. The restored data do not know that: if they start while those machines are silent, there may be two clusters. "+
+		r.Notef("Warning: %s. The restored cluster does not know that: if it starts while those machines are silent, there may be two clusters. "+
 			"If that cluster still has its majority, move the restored data away, and start this machine empty.", seen)
 	}
 	return nil
@@ -142,7 +142,7 @@ func printNextSteps(r cli.Request, cfg datatool.RestoreConfig) {
 	if filepath.Clean(cfg.DataDir) == serviceDataDir {
 		start = "systemctl start --no-block coordd"
 	}
-	r.Notef("These data begin a new cluster. Next steps:")
+	r.Notef("This data starts a new cluster. Next steps:")
 	r.Notef("  1. Make sure that all members of the old cluster are stopped, and their data moved away.")
 	r.Notef("  2. Start this member with its settings, and with the secret or certificates if it had any: %s", start)
 	if hasOthers(cfg) {

@@ -90,7 +90,7 @@ func reportPointInTime(r cli.Request, cfg datatool.RestoreConfig, m datatool.Poi
 		r.Notef("That is the state at %s", input.FormatTime(m.Time.UTC()))
 	}
 	if end := done.End; byTime && m.Time.Before(end.LastTime) || done.Revision < end.LastRevision {
-		r.Notef("Left out: all later changes of keys, users, passwords and limits. Series %s goes on to revision %d, at %s",
+		r.Notef("Left out: all later changes of keys, users, passwords and limits. Series %s continues to revision %d, at %s",
 			end.Series, end.LastRevision, human.ExactTime(end.LastTime))
 	} else {
 		r.Notef("That is the end of series %s, at %s", end.Series, human.ExactTime(end.LastTime))

@@ -147,6 +147,6 @@ func (s *Session) endedCertificateAdvice() string {
 	if name == "" {
 		return ""
 	}
-	return "; or the certificate has ended, because its user was deleted or has a new password: use the user's current folder, " +
+	return "; or the certificate has ended, because its user was deleted or has a new password: use the user's current directory, " +
 		"or write one with `coordctl credentials renew " + input.ShellWord(name) + " --certificate` on a member"
 }

@@ -6,7 +6,7 @@ import "github.com/spf13/pflag"
 // Call Request.PrepareDestination before the session creates a client.
 func BindDestination(f *pflag.FlagSet) *Session {
 	destination := new(Session)
-	f.StringVar(&destination.Folder, "dest-credentials", "", "`folder` with credentials for the destination; its endpoints apply if no destination is given")
+	f.StringVar(&destination.Folder, "dest-credentials", "", "`directory` with credentials for the destination; its endpoints apply if no destination is given")
 	f.StringVar(&destination.secure.Cert, "dest-cert", "", "TLS client certificate file for the destination")
 	f.StringVar(&destination.secure.Key, "dest-key", "", "key file of that certificate")
 	f.StringVar(&destination.secure.Cacert, "dest-cacert", "", "CA certificate file that verifies the destination")

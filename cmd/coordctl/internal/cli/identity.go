@@ -51,7 +51,7 @@ func (s *Session) folderOrigin() string {
 	if !s.folderFromEnv {
 		return ""
 	}
-	return fmt.Sprintf("; coordctl uses the folder %s, because %s names it", s.Folder, credentials.Variable)
+	return fmt.Sprintf("; coordctl uses the directory %s, because %s names it", s.Folder, credentials.Variable)
 }
 
 // namesAccess reports whether a flag, or its variable, says as whom to call, or rules out TLS.

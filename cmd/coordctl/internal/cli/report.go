@@ -89,7 +89,7 @@ func Advise(err error) string {
 		{rpctypes.ErrTooManyOps, "split the transaction, or raise --max-txn-ops of the server"},
 		{rpctypes.ErrRequestTooLarge, "split the request, or raise --max-request-bytes of the server"},
 		{rpctypes.ErrNoSpace, "the store has reached its quota, or the disks are full. For full disks, `coordctl alarm list` names them and says what to do. For the quota: if `coordctl retention` is on, it says what the alarm waits for. Otherwise free space with `coordctl del`, `coordctl compaction` and `coordctl defrag`, or raise --quota-backend-bytes of the server; then run `coordctl alarm disarm`"},
-		{rpctypes.ErrUserEmpty, "the cluster requires a user; add --user NAME:PASSWORD, or --credentials FOLDER if it has a secret"},
+		{rpctypes.ErrUserEmpty, "the cluster requires a user; add --user NAME:PASSWORD, or --credentials DIR if it has a secret"},
 		{rpctypes.ErrAuthFailed, "check --user and --password"},
 		{rpctypes.ErrAuthNotEnabled, "authentication is disabled in this cluster; leave out --user and --password"},
 		{rpctypes.ErrInvalidAuthToken, "log in again; the token of --auth-jwt-token may have expired"},

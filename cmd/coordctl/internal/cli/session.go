@@ -68,7 +68,7 @@ func (s *Session) Bind(fs *pflag.FlagSet) {
 	fs.IntVar(&s.spec.MaxCallSendMsgSize, "max-request-bytes", 0, "largest request to send, in bytes; 0 means 2 MiB")
 	fs.IntVar(&s.spec.MaxCallRecvMsgSize, "max-recv-bytes", 0, "largest response to accept, in bytes; 0 means no limit")
 
-	fs.StringVar(&s.Folder, "credentials", "", "`folder` from 'coordctl credentials new', with a user, its password, the CA and the endpoints (default $"+credentials.Variable+", unless other flags give a user, TLS settings or http://)")
+	fs.StringVar(&s.Folder, "credentials", "", "`directory` from 'coordctl credentials new', with a user, its password, the CA and the endpoints (default $"+credentials.Variable+", unless other flags give a user, TLS settings or http://)")
 	fs.StringVar(&s.SecretFile, "secret-file", "", "`file` with the cluster's secret, to act as root (default "+secret.DefaultFile+" if it can be read, unless TLS flags or http:// name another store)")
 	fs.BoolVar(&s.secure.InsecureTransport, "insecure-transport", true, "allow connections without TLS; false uses TLS with the system's CAs even without --cacert")
 	fs.BoolVar(&s.secure.InsecureSkipVerify, "insecure-skip-tls-verify", false, "do not verify the server's certificate; for tests only")

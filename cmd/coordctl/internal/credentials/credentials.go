@@ -15,7 +15,7 @@ import (
 var Command = cli.Command{
 	Use:   "credentials",
 	Short: "Give a machine, a program or a person access to a cluster with a secret",
-	Long: `Credentials are a user with a random password, in a folder with the files user, password, endpoints and ca.pem.
+	Long: `Credentials are a user with a random password, in a directory with the files user, password, endpoints and ca.pem.
 'coordctl user list' shows the users. 'coordctl user delete NAME' ends the access of one at once.`,
 	Example: `  coordctl credentials new web-7 --role reboots
   coordctl credentials grant web-7 --lock-prefix cron/
@@ -31,8 +31,8 @@ func newCredentialsCommand(f *pflag.FlagSet) cli.Command {
 	i.bind(f)
 	return cli.Command{
 		Use:   "new NAME",
-		Short: "Create a user, and a folder with its credentials",
-		Long: `Create the user NAME and the folder NAME. Run it on a member, or with --secret-file, or with credentials of role root.
+		Short: "Create a user, and a directory with its credentials",
+		Long: `Create the user NAME and the directory NAME. Run it on a member, or with --secret-file, or with credentials of role root.
 The first use enables user authentication. After a failure, run the same command again.
 
   --role reboots       a machine with locksmithd. It takes slots, and only reads policies, holds and rollouts
@@ -49,7 +49,7 @@ etcdctl and etcd's libraries keep the lock NAME in keys below NAME/. So a user's
 A new role reboots limits the two prefixes that it writes to 95 MiB each, so that no machine can fill a store with the
 default quota. With a smaller quota, lower each to a sixteenth of it: see 'coordctl limit'.
 
-Copy the folder to the client. locksmithd finds it as /etc/locksmith/credentials; coordctl and locksmithctl take
+Copy the directory to the client. locksmithd finds it as /etc/locksmith/credentials; coordctl and locksmithctl take
 --credentials.
 
 Programs that know no passwords, such as kube-apiserver, need --certificate. The certificate has the user's rights, and ends
@@ -78,15 +78,15 @@ func renewCredentialsCommand(f *pflag.FlagSet) cli.Command {
 	i.bind(f)
 	return cli.Command{
 		Use:   "renew NAME",
-		Short: "Give a user a new password, and write its folder again",
-		Long: `Give the user NAME a new password, and write it and the present CA to its folder. The roles stay, and so do the owners
-and modes of the files. The folder keeps its endpoints, unless you give --client-urls. Without that flag, the command refuses
-a folder of another cluster.
+		Short: "Give a user a new password, and write its directory again",
+		Long: `Give the user NAME a new password, and write it and the present CA to its directory. The roles stay, and so do the owners
+and modes of the files. The directory keeps its endpoints, unless you give --client-urls. Without that flag, the command refuses
+a directory of another cluster.
 
-The old password stops working at once. A running program logs in with the new one when its folder has it. Until then it
+The old password stops working at once. A running program logs in with the new one when its directory has it. Until then it
 cannot renew its locks, and loses them within their TTL. Running commands of coordctl, such as a backup, may end meanwhile.
 
-The user's certificates end too. The folder gets a new one if it had one, or with --certificate. That needs the secret.`,
+The user's certificates end too. The directory gets a new one if it had one, or with --certificate. That needs the secret.`,
 		Example: `  coordctl credentials renew web-7`,
 		Formats: output.PlainFormats,
 		Args:    cli.OneNonEmpty("the name of a user").Naming(cli.User.AsTyped()),

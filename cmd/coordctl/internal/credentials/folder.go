@@ -44,7 +44,7 @@ func (f *newFolder) checkOwner() error {
 		err = errors.New("it does not have that name")
 	}
 	if err != nil {
-		return exit.WithAdvice(fmt.Errorf("the folder %s has other files than the credentials of %s (file user: %w)", f.dir, f.user, err), "choose another with --dir")
+		return exit.WithAdvice(fmt.Errorf("the directory %s has other files than the credentials of %s (file user: %w)", f.dir, f.user, err), "choose another with --dir")
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (f *newFolder) readPassword() (string, error) {
 // createAdvice is for a user that does not exist.
 func (f *newFolder) createAdvice() string {
 	if f.isComplete() {
-		return fmt.Sprintf("to create it again, first delete or move the folder %s, and then run `coordctl credentials new %s`", f.dir, input.ShellWord(f.user))
+		return fmt.Sprintf("to create it again, first delete or move the directory %s, and then run `coordctl credentials new %s`", f.dir, input.ShellWord(f.user))
 	}
 	return fmt.Sprintf("`coordctl credentials new %s` creates it", input.ShellWord(f.user))
 }
@@ -90,8 +90,8 @@ func (f *newFolder) checkUnused() (pending string, err error) {
 		return "", err
 	}
 	if f.isComplete() {
-		return "", exit.WithAdvice(fmt.Errorf("the folder %s has credentials already", f.dir),
-			fmt.Sprintf("`coordctl credentials renew %s` replaces the password; if the user was deleted, delete the folder %s and run this command again", input.ShellWord(f.user), f.dir))
+		return "", exit.WithAdvice(fmt.Errorf("the directory %s has credentials already", f.dir),
+			fmt.Sprintf("`coordctl credentials renew %s` replaces the password; if the user was deleted, delete the directory %s and run this command again", input.ShellWord(f.user), f.dir))
 	}
 	password, _ := input.ReadFile(filepath.Join(f.dir, credfile.PendingPassword), input.MaxTextBytes) // without it, no attempt has created the user
 	return string(password), nil
@@ -158,7 +158,7 @@ func (f *newFolder) checkWritable(name string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("write to the folder %s: %w", f.dir, err)
+		return fmt.Errorf("write to the directory %s: %w", f.dir, err)
 	}
 	return file.Close()
 }
@@ -182,7 +182,7 @@ func (f *newFolder) write(name, content string) error {
 		file, err = createInFolder(root, name)
 	}
 	if err != nil {
-		return fmt.Errorf("write to the folder %s: %w", f.dir, err)
+		return fmt.Errorf("write to the directory %s: %w", f.dir, err)
 	}
 	if _, err = file.WriteString(content); err == nil {
 		err = file.Truncate(int64(len(content))) // not before, or a full disk or a crash would leave the file empty

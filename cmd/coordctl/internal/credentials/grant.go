@@ -17,7 +17,7 @@ func grantCredentialsCommand(f *pflag.FlagSet) cli.Command {
 		Use:   "grant NAME",
 		Short: "Give an existing user more permissions",
 		Long: `Give the existing user NAME more permissions, with the flags of 'coordctl credentials new'. They apply at once, and the
-user's password and folder stay. This also works in a cluster without a secret.
+user's password and directory stay. This also works in a cluster without a secret.
 
 The command prints the roles that it grants. 'coordctl user revoke-role NAME ROLE' takes one away.`,
 		Example: `  coordctl credentials grant shop --lock-prefix shop/
@@ -31,7 +31,7 @@ The command prints the roles that it grants. 'coordctl user revoke-role NAME ROL
 					return err
 				}
 				if wanted.locks || len(wanted.prefixes)+len(wanted.lockPrefixes) > 0 {
-					r.SayBack("Restart the programs of %s that hold these locks or lead now. Until then they exclude only whom they excluded before.", r.Args[0])
+					r.SayBack("Restart the programs of %s that hold these locks or lead now: the change applies only after their restart.", r.Args[0])
 				}
 				wanted.warnOfEtcdLayoutUsers(r)
 				return nil

@@ -47,7 +47,7 @@ type issuer struct {
 }
 
 func (i *issuer) bind(f *pflag.FlagSet) {
-	f.StringVar(&i.folder.dir, "dir", "", "`folder` to write (default ./NAME)")
+	f.StringVar(&i.folder.dir, "dir", "", "`directory` to write (default ./NAME)")
 	f.StringSliceVar(&i.folder.endpoints, "client-urls", nil, "`URLs` at which the client reaches the cluster (default those of the members)")
 	i.certifier.bind(f)
 }
@@ -82,7 +82,7 @@ func (i *issuer) run(r cli.Request, issue func(cli.Request) error) error {
 			return err
 		}
 		for _, id := range missing {
-			r.Notef("Warning: the folder lacks the CA of the members' secret %s, because %s lacks it. Before the change of the secret goes on, "+
+			r.Notef("Warning: the directory lacks the CA of the members' secret %s, because %s lacks it. Before the change of the secret continues, "+
 				"run `coordctl credentials refresh %s --dir %s` on a member.", id, cmp.Or(r.Folder, r.SecretFile), input.ShellWord(i.folder.user), input.ShellWord(i.folder.dir))
 		}
 		if err := i.readKeptEndpoints(r); err != nil {
@@ -99,10 +99,10 @@ func (i *issuer) readKeptEndpoints(r cli.Request) error {
 	}
 	written, err := credentials.Read(i.folder.dir)
 	if err != nil {
-		return exit.WithAdvice(fmt.Errorf("the folder is written, but clients cannot use it: %w", err), "correct that file")
+		return exit.WithAdvice(fmt.Errorf("the directory is written, but clients cannot use it: %w", err), "correct that file")
 	}
 	if ofMembers := i.folder.endpoints; len(ofMembers) > 0 && !slices.Equal(slices.Sorted(slices.Values(written.Endpoints)), ofMembers) {
-		r.SayBack("The folder keeps its endpoints. Those of the members are %s.", strings.Join(ofMembers, ","))
+		r.SayBack("The directory keeps its endpoints. Those of the members are %s.", strings.Join(ofMembers, ","))
 	}
 	i.folder.endpoints = written.Endpoints
 	return nil
@@ -112,11 +112,11 @@ func (i *issuer) check(r cli.Request) error {
 	userName := regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$`)
 	switch {
 	case !userName.MatchString(i.folder.user):
-		return exit.BadArguments("%q cannot name a user and a folder: begin with a letter or digit, and use at most 128 of those and . _ @ -", i.folder.user)
+		return exit.BadArguments("%q cannot name a user and a directory: begin with a letter or digit, and use at most 128 of those and . _ @ -", i.folder.user)
 	case i.folder.user == auth.Root:
 		return exit.BadArguments("the user root belongs to the secret; choose another name, and give it --role root. To replace a password of root, run `coordctl user passwd root`")
 	case r.Changed("dir") && r.Cmd.Flag("dir").Value.String() == "":
-		return exit.BadArguments("--dir is empty; name a folder or leave the flag out")
+		return exit.BadArguments("--dir is empty; name a directory or leave the flag out")
 	case !r.IsProtected():
 		return exit.WithAdvice(exit.BadArguments("credentials are for a cluster with a secret, and %s is not in use", secret.DefaultFile),
 			"run this as root on a member, or give --secret-file; for other clusters, use `coordctl user add`")
@@ -147,7 +147,7 @@ func (i *issuer) inspect(r cli.Request) error {
 		machines, wanted := voterURLs(view)
 		i.folder.endpoints = clientURLs(slices.Concat(machines...))
 		if len(machines) < wanted && !i.folder.keepsEndpoints {
-			r.Notef("Warning: the folder names only %d of %d voters. When the others run, add their URLs to its file endpoints.", len(machines), wanted)
+			r.Notef("Warning: the directory names only %d of %d voters. When the others run, add their URLs to its file endpoints.", len(machines), wanted)
 		}
 	}
 	if len(i.folder.endpoints) == 0 && !i.folder.keepsEndpoints {
@@ -265,7 +265,7 @@ func (i *issuer) freeName(r cli.Request, earlier string) error {
 		}
 	}
 	return exit.WithAdvice(fmt.Errorf("the user %s exists", name),
-		fmt.Sprintf("`coordctl credentials renew %s` gives it a new password and folder; `coordctl user delete %[1]s` frees the name", input.ShellWord(name)))
+		fmt.Sprintf("`coordctl credentials renew %s` gives it a new password and directory; `coordctl user delete %[1]s` frees the name", input.ShellWord(name)))
 }
 
 func (i *issuer) turnUsersOn(r cli.Request) error {

@@ -20,7 +20,7 @@ func kubernetesCredentialsCommand(f *pflag.FlagSet) cli.Command {
 	return cli.Command{
 		Use:   "kubernetes NAME",
 		Short: "Create a user of the cluster in deploy/kubernetes, and print a Secret with its credentials",
-		Long: `Create a user for the application NAME, and print the Secret NAME-coordd. Mounted in a pod, it is a folder of credentials for
+		Long: `Create a user for the application NAME, and print the Secret NAME-coordd. Mounted in a pod, it is a credentials directory for
 COORDD_CREDENTIALS, with the keys endpoints, user, password, ca.pem, tls.crt and tls.key. It also has the CA as ca.crt.
 The flags for its rights are those of 'coordctl credentials new'. Standard input must have the Secret coordd-ca
 as JSON, whose key signs the certificate. See docs/guides/kubernetes.md.

@@ -31,7 +31,7 @@ func (f *newFolder) linkError(name string) error {
 	if name == credentials.CAFile {
 		advice = fmt.Sprintf("write the output of `coordctl secret ca %s` to the file that it leads to, or delete the link", secret.DefaultFile)
 	}
-	return exit.WithAdvice(fmt.Errorf("%s must change, but coordctl does not write through a link out of the folder", filepath.Join(f.dir, name)),
+	return exit.WithAdvice(fmt.Errorf("%s must change, but coordctl does not write through a link out of the directory", filepath.Join(f.dir, name)),
 		advice+"; then run the command again")
 }
 

@@ -24,15 +24,15 @@ import (
 
 func refreshCredentialsCommand(f *pflag.FlagSet) cli.Command {
 	i := issuer{updates: true}
-	f.StringVar(&i.folder.dir, "dir", "", "`folder` to update (default ./NAME)")
+	f.StringVar(&i.folder.dir, "dir", "", "`directory` to update (default ./NAME)")
 	i.certifier.bind(f)
 	return cli.Command{
 		Use:   "refresh NAME",
-		Short: "Update the CA and the certificate in a folder when the secret changes",
-		Long: `Write ca.pem again in the folder of the user NAME, and also cert.pem and key.pem if the folder has them. Run it after each
-step of a change of the secret, on a member or with --secret-file. Then copy the folder to the client.
+		Short: "Update the CA and the certificate in a directory when the secret changes",
+		Long: `Write ca.pem again in the directory of the user NAME, and also cert.pem and key.pem if the directory has them. Run it after each
+step of a change of the secret, on a member or with --secret-file. Then copy the directory to the client.
 
-The password and the endpoints stay, and running clients keep their access. The folder must have the user's current password.
+The password and the endpoints stay, and running clients keep their access. The directory must have the user's current password.
 An earlier certificate stays valid until its secret is deleted. To end it at once, use 'credentials renew'.`,
 		Example: `  coordctl credentials refresh web-7`,
 		Formats: output.PlainFormats,
@@ -55,8 +55,8 @@ func (i *issuer) checkRefresh(r cli.Request) error {
 		return needsSecret("credentials refresh")
 	}
 	if _, err := os.Stat(filepath.Join(i.folder.dir, credentials.PasswordFile)); err != nil {
-		return exit.WithAdvice(fmt.Errorf("%s is not a complete folder of credentials: %w", i.folder.dir, err),
-			fmt.Sprintf("name the folder with --dir; if it is lost, `coordctl credentials renew %s` writes one with a new password", input.ShellWord(i.folder.user)))
+		return exit.WithAdvice(fmt.Errorf("%s is not a complete credentials directory: %w", i.folder.dir, err),
+			fmt.Sprintf("name the directory with --dir; if it is lost, `coordctl credentials renew %s` writes one with a new password", input.ShellWord(i.folder.user)))
 	}
 	if err := i.folder.checkOwner(); err != nil {
 		return err
@@ -77,7 +77,7 @@ func (i *issuer) refresh(r cli.Request) error {
 		return err
 	}
 	if len(i.certifier.keyring.Fingerprints()) > 1 {
-		r.Notef("Before the new secret moves to the top, copy the folder to its clients, and %s.", secrets.RestartClients)
+		r.Notef("Before the new secret moves to the top, copy the directory to its clients, and %s.", secrets.RestartClients)
 	}
 	if !i.certifier.wanted {
 		return r.Print(i.refreshed(credentials.CAFile))
@@ -102,14 +102,14 @@ func (i *issuer) provePassword(r cli.Request) (string, error) {
 	}
 	var doubt string
 	if i.folder.hasOnlyOtherCAs(i.certifier.keyring.Fingerprints()) {
-		doubt = "the folder has no CA of this cluster, so check whether it belongs to another; if not, "
+		doubt = "the directory has no CA of this cluster, so check whether it belongs to another; if not, "
 	}
 	switch {
 	case storeerr.Is(err, rpctypes.ErrUserNotFound):
 		return "", exit.WithAdvice(fmt.Errorf("the user %s does not exist", name), doubt+i.folder.createAdvice())
 	case storeerr.Is(err, rpctypes.ErrAuthFailed):
-		advice := fmt.Sprintf("name the current folder with --dir, or replace the password with `coordctl credentials renew %s`", input.ShellWord(name))
-		return "", exit.WithAdvice(fmt.Errorf("the folder %s does not have the current password of %s", dir, name),
+		advice := fmt.Sprintf("name the current directory with --dir, or replace the password with `coordctl credentials renew %s`", input.ShellWord(name))
+		return "", exit.WithAdvice(fmt.Errorf("the directory %s does not have the current password of %s", dir, name),
 			doubt+cmp.Or(credfile.PendingAdvice(dir), advice))
 	}
 	return login, err
@@ -122,7 +122,7 @@ func (i *issuer) refreshed(files ...string) output.Result {
 		Files []string `json:"files"`
 	}{i.folder.user, i.folder.dir, files}
 	return output.Result{JSON: shown, Text: func(t *output.Text) {
-		t.Linef("Refreshed %s in the folder %s", strings.Join(files, ", "), shown.Dir)
+		t.Linef("Refreshed %s in the directory %s", strings.Join(files, ", "), shown.Dir)
 		t.Quoted("User", shown.User)
 		t.Quoted("Dir", shown.Dir)
 		t.Names("Files", files)

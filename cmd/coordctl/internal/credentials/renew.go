@@ -36,7 +36,7 @@ func (i *issuer) renew(r cli.Request) error {
 		return exit.WithAdvice(fmt.Errorf("try the new password: %w", err), "run the command again, while no other command renews this user")
 	}
 	if err := i.certifier.issue(r, &i.folder, password); err != nil {
-		return fmt.Errorf("the folder has the new password, but no valid certificate, so run the command again: %w", err)
+		return fmt.Errorf("the directory has the new password, but no valid certificate, so run the command again: %w", err)
 	}
 	return nil
 }
@@ -69,9 +69,9 @@ func (i *issuer) checkRenewal(r cli.Request) error {
 		return nil
 	}
 	return exit.WithAdvice(
-		fmt.Errorf("nothing was changed: the folder %s seems to belong to another cluster: its CA, password and endpoints (%s) are unknown here",
+		fmt.Errorf("nothing was changed: the directory %s seems to belong to another cluster: its CA, password and endpoints (%s) are unknown here",
 			f.dir, strings.Join(present.Endpoints, ",")),
-		"run the command against that cluster, or name another folder with --dir; to overwrite this one anyway, give --client-urls")
+		"run the command against that cluster, or name another directory with --dir; to overwrite this one anyway, give --client-urls")
 }
 
 // replacePassword sets the password in the cluster and in the folder.
@@ -99,9 +99,9 @@ func (i *issuer) replacePassword(r cli.Request, password string) error {
 
 // warnOfNewFolder is for a renewal that may have run in the wrong directory.
 func (i *issuer) warnOfNewFolder(r cli.Request) {
-	r.Notef("Warning: found no folder of credentials at %s, so this one is new. The old folder of %s and any certificate have ended. "+
-		"To update the old folder, run the command again with its path in --dir.", i.folder.dir, i.folder.user)
+	r.Notef("Warning: found no credentials directory at %s, so this one is new. The old directory of %s and any certificate have ended. "+
+		"To update the old directory, run the command again with its path in --dir.", i.folder.dir, i.folder.user)
 	if !i.certifier.wanted {
-		r.Notef("The new folder has no certificate. To add one, run %s.", i.folder.certifyLine())
+		r.Notef("The new directory has no certificate. To add one, run %s.", i.folder.certifyLine())
 	}
 }

@@ -111,7 +111,7 @@ func writeRetention(t *output.Text, now *coordv1.RetentionResponse) {
 func wayToRoom(now *coordv1.RetentionResponse, name string) string {
 	switch {
 	case slices.Contains(now.GetUnanswered(), name):
-		return "answers. Start or remove it, or go on without it: coordctl alarm disarm"
+		return "answers. Start or remove it, or continue without it: coordctl alarm disarm"
 	case now.GetPaused() != "":
 		return "has a tenth of its quota free. End the pause first: the retention frees nothing during it"
 	}

@@ -19,12 +19,12 @@ import (
 )
 
 func duCommand(f *pflag.FlagSet) cli.Command {
-	depth := f.Uint32("depth", 1, "levels of folders to show; 0 shows only the sum")
+	depth := f.Uint32("depth", 1, "levels of prefixes to show; 0 shows only the sum")
 	return cli.Command{
 		Use:   "du [PREFIX]",
 		Short: "Show the space usage of prefixes",
-		Long: `Show what the keys with a prefix take in the store, and then the folders below it, the largest first. A folder is what the
-keys up to their next "/" have in common. The answer takes milliseconds, also for millions of keys.
+		Long: `Show what the keys with a prefix take in the store, and then the longer prefixes below it, the largest first. Each level
+extends the prefix to the next "/". The answer takes milliseconds, also for millions of keys.
 
 SIZE is what the present keys and values take, with 64 bytes for each key. HISTORY is what earlier values and deleted keys
 take: coordctl compaction frees it.`,
@@ -121,7 +121,7 @@ func usageOf(r cli.Request, ask *coordv1.GetUsageRequest) (output.Result, error)
 		t.Align(tabwriter.AlignRight)
 		t.Field("More", usage.GetMore())
 		if usage.GetMore() {
-			t.Line("There are more folders: give a longer prefix or a lower --depth.")
+			t.Line("There are more prefixes: give a longer prefix or a lower --depth.")
 		}
 	}}, explainSpaceError(err)
 }

@@ -264,7 +264,7 @@ func (u *undo) printOne(r cli.Request, answer *coordv1.RestoreResponse) error {
 	}{Revision: answer.GetRevision(), From: u.from}
 	line := fmt.Sprintf("Nothing to undo: the key is as at revision %d", u.from)
 	if answer.GetSame() == 0 {
-		line = fmt.Sprintf("Nothing to undo: there is no such key, now or at revision %d; for a folder, add --prefix", u.from)
+		line = fmt.Sprintf("Nothing to undo: there is no such key, now or at revision %d; for all keys that begin with it, add --prefix", u.from)
 	}
 	for _, k := range answer.GetKeys() {
 		switch outcome := describeOutcome(k.GetOutcome()); {

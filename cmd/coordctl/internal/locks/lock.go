@@ -103,6 +103,6 @@ func warnOfUnreadInput(r cli.Request) (warned bool) {
 		return false
 	}
 	r.Notef("Warning: coordctl lock does not pass its standard input to %s; use coordctl run, "+
-		"or add </dev/null if the data are for another reader", r.Args[1])
+		"or add </dev/null if the data is for another reader", r.Args[1])
 	return true
 }

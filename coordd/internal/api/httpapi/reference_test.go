@@ -43,7 +43,7 @@ var purposes = map[string]string{
 	"/v2/":        "Serves [etcd's v2 API](compatibility.md#the-v2-api), unless `--enable-v2` is false.",
 	"/locksmith/": "Shows and changes [reboots and rollouts](#reboots-and-rollouts).",
 
-	"GET /console/":          "Serves the [console](../guides/console.md), unless `--enable-console` is false.",
+	"GET /console/":          "Serves the [console](../guides/monitoring.md), unless `--enable-console` is false.",
 	"GET /console/status":    "Tells the console whether the member reaches a majority. Only the console uses it.",
 	"POST /console/sign-out": "Ends the token in the header `Authorization` on all members. Only the console uses it.",
 	"POST /console/parse":    "Reads a time, a size or another value that was typed in the console. Only the console uses it.",

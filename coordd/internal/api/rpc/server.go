@@ -200,7 +200,7 @@ func (s *Server) Stop(grace time.Duration) {
 	s.stop()
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { s.Logger.Warn("stopping: canceling unfinished calls", "grace", grace) })()
+	defer context.AfterFunc(ctx, func() { s.Logger.Warn("stopping: cancelling unfinished calls", "grace", grace) })()
 	s.GRPC.Stop(ctx)
 	s.done.Wait()
 }

@@ -94,7 +94,7 @@ func Decide(m Member, s ProbeResults) Decision {
 		return Decision{Why: obstacle.String(), Saw: saw, Obstacle: obstacle}
 	}
 	if m.Displaced {
-		return m.wait("the cluster has recorded this member at another address, so these data may be an old copy")
+		return m.wait("the cluster has recorded this member at another address, so this data may be an old copy")
 	}
 	if m.HasNotMoved && len(m.Seen) > 0 && !slices.ContainsFunc(m.Seen, func(s Sighting) bool { return s.Kind != Replaced }) {
 		return Decision{Do: Vote, Why: "the restored cluster was erased"}
@@ -199,8 +199,8 @@ func (m Member) missing(voters []*coordpb.Member, local []Response) (missing []s
 
 func (m Member) wait(reason string) Decision {
 	was := member.ByID(m.Members, m.Self.GetId()).GetPeerUrls()
-	return Decision{Why: fmt.Sprintf("this machine is at %s, its data are those of the member at %s, and %s. "+
-		"Start the other voters, or give this machine its old address. If it has moved, and its data were not copied, start it with %s %[1]s. "+
+	return Decision{Why: fmt.Sprintf("this machine is at %s, its data is that of the member at %s, and %s. "+
+		"Start the other voters, or give this machine its old address. If it has moved, and its data was not copied, start it with %s %[1]s. "+
 		"If no address of --join is in use anymore, list the new ones",
 		m.Self.GetPeerUrls()[0], strings.Join(was, ","), reason, ConfirmFlag)}
 }

@@ -76,14 +76,14 @@ func (s Sighting) finding() string {
 	case Twin:
 		return s.Where + " has the data of the same member, so one of the two directories is a copy"
 	case LongerLog:
-		return s.Where + " has a longer log of a cluster with the same ID, so these data are an old copy, or their own cluster had the same flags"
+		return s.Where + " has a longer log of a cluster with the same ID, so this data is an old copy, or its own cluster had the same flags"
 	case OtherCluster:
 		return s.Where + " has the data of another cluster"
 	case Superseded:
 		if s.Where == "" {
-			return "the cluster has removed this member, so these data may be an old copy"
+			return "the cluster has removed this member, so this data may be an old copy"
 		}
-		return "the cluster has recorded this member at " + s.Where + ", so these data may be an old copy"
+		return "the cluster has recorded this member at " + s.Where + ", so this data may be an old copy"
 	case Replaced:
 		return fmt.Sprintf("%s serves a cluster (%x) that was restored while this one was down", s.Where, s.Cluster)
 	case HasRun:

@@ -50,7 +50,7 @@ func decideAlone(m Member, s ProbeResults) Decision {
 	local := slices.Concat(member.ByID(m.Members, m.Self.GetId()).GetPeerUrls(), m.Proven)
 	if silent := without(s.Unreachable, local); needsAll && len(silent) > 0 {
 		return Decision{Why: fmt.Sprintf("this machine has the data of a cluster of its own, and %s of --join may have another one: no answer from there. "+
-			"Start all listed machines. To give up these data and join the others, stop this machine and move its data directory away. "+
+			"Start all listed machines. To give up this data and join the others, stop this machine and move its data directory away. "+
 			"Only if no other cluster runs, or ever will, --force-new-cluster ends this wait", strings.Join(silent, ", "))}
 	}
 	if len(s.Unreachable) > 0 && m.Unopposed < maxUnreachableProbes {

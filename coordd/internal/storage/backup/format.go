@@ -231,7 +231,7 @@ func (c content) entries(after uint64, use func(*raftpb.Entry) error) error {
 		}
 	}
 	if _, err := r.Peek(1); err == nil {
-		return c.damaged("it goes on after entry %d", c.to)
+		return c.damaged("it continues after entry %d", c.to)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrDamaged says that a member's data cannot be used.
-var ErrDamaged = errors.New("this member's data are damaged")
+var ErrDamaged = errors.New("this member's data is damaged")
 
 // RebuildFlag is the flag that makes a member fetch what it lacks from the other members.
 const RebuildFlag = "--rebuild-from-peers"
@@ -46,7 +46,7 @@ func (r *Report) Meaning() string {
 	case StoreLost:
 		return "The log is whole, so nothing that this member has acknowledged is lost, nor whom it voted for; but it has no state to serve"
 	case LogLost:
-		return "What this member has acknowledged and whom it voted for is not known any more, so it must not go on as the same member. Nothing is lost while the majority of the members is whole"
+		return "What this member has acknowledged and whom it voted for is not known any more, so it must not continue as the same member. Nothing is lost while the majority of the members is whole"
 	case NoData:
 		return "There are no data: either the member is new, or this is not its directory, or all is lost"
 	}

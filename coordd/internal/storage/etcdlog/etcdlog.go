@@ -176,7 +176,7 @@ func (r *reader) frame(data []byte) (rest []byte, err error) {
 	case (size+padding)%8 != 0:
 		return nil, errors.New("no record")
 	case size+padding > int64(len(data)):
-		return nil, errors.New("a record that goes on behind the file's end")
+		return nil, errors.New("a record that continues behind the file's end")
 	}
 	return data[size+padding:], r.record(data[:size])
 }
@@ -189,7 +189,7 @@ func (r *reader) record(b []byte) error {
 	}
 	if kind == typeCRC {
 		if r.crc != 0 && r.crc != uint32(crc) {
-			return errors.New("the checksum does not go on from the file before")
+			return errors.New("the checksum does not continue from the file before")
 		}
 		r.crc = uint32(crc)
 		return nil

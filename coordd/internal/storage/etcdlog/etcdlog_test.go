@@ -121,7 +121,7 @@ func TestRead(t *testing.T) {
 		"a snapshot from the leader":                     {[]*writer{begin().entries(1, 1).snapshot(2, 9).entries(2, 10)}, 9, "2.10 last 2.10"},
 		"a snapshot that is not installed":               {[]*writer{begin().entries(1, 1).snapshot(2, 9)}, 1, "lacks entries between 1 and 9"},
 		"entries after a snapshot that is not installed": {[]*writer{begin().entries(1, 1).snapshot(2, 9).entries(2, 10)}, 1, "entry 2 is missing"},
-		"a file from another log":                        {[]*writer{first, begin().entries(1, 4)}, 0, "does not go on"},
+		"a file from another log":                        {[]*writer{first, begin().entries(1, 4)}, 0, "does not continue"},
 		"an unknown record":                              {[]*writer{begin().record(9, nil)}, 0, "unknown type 9"},
 		"no file":                                        {nil, 0, "there is none"},
 		"an empty file":                                  {[]*writer{{}}, 0, "names no member"},

@@ -29,7 +29,7 @@ var (
 	// entries.
 	ErrOtherLogs = errors.New("restore: the logs of too few members were compared")
 	// ErrCorruptAlarm says that an alarm CORRUPT is active for the data.
-	ErrCorruptAlarm = errors.New("restore: an alarm CORRUPT says that these data may be wrong")
+	ErrCorruptAlarm = errors.New("restore: an alarm CORRUPT says that this data may be wrong")
 )
 
 // EtcdMember is the directory of a stopped etcd member.

@@ -116,7 +116,7 @@ func (r *reader) begin(h *header, name string, size int64) error {
 	case h.Salt != l.header.Salt:
 		return corrupt(name, 0, "of another log than the segment before")
 	case h.PreviousEnd != l.end || h.Number != l.number || h.Chain != l.chain:
-		return corrupt(l.name, l.end, "frame %d: %v; but %s goes on from offset %d with frame %d",
+		return corrupt(l.name, l.end, "frame %d: %v; but %s continues from offset %d with frame %d",
 			l.number, r.stopped, path.Base(name), h.PreviousEnd, h.Number)
 	case h.Before != r.last || h.State != r.hard || !bytes.Equal(h.metadata, l.header.metadata):
 		return corrupt(name, 0, "the header does not agree with the segments before")

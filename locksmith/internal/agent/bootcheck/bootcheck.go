@@ -165,7 +165,7 @@ func (d *Daemons) explain(verdict daemons.Verdict, name string) string {
 
 	advice := "to ignore it, add it to health.ignore_units"
 	if slot := d.Slot(); slot != nil {
-		advice += "; to go on without it once, run: " + shell.Unlock(slot.Record.Group, d.Self.Name())
+		advice += "; to continue without it once, run: " + shell.Unlock(slot.Record.Group, d.Self.Name())
 	}
 	return fmt.Sprintf("%s %s (journalctl -u %s); %s", name, problem, input.ShellWord(name), advice)
 }

@@ -167,7 +167,7 @@ func (p *Participant) trackRelapse(t *task, now time.Time) {
 	case !p.Journal.IsUnhealthy():
 		return
 	case unhealthy.Code == reason.Unhealthy && deadline > 0 && now.Sub(t.Relapse.Since) >= deadline:
-		update.Failure = fmt.Sprintf("not healthy for %v after its update, so the rollout goes on only when its checks pass: %s",
+		update.Failure = fmt.Sprintf("not healthy for %v after its update, so the rollout continues only when its checks pass: %s",
 			human.Duration(deadline), unhealthy)
 	default:
 		p.progress(t, rollout.Checking, now, unhealthy)

@@ -41,7 +41,7 @@ func (u *Updater) findShutdown(ctx context.Context) error {
 	case err != nil:
 		return nil
 	case !at.IsZero() && at.UnixMicro() != u.journal.Update.EarlierShutdown:
-		return fmt.Errorf("the update has scheduled a shutdown for %s; to go on without it, run: shutdown -c", human.Time(at))
+		return fmt.Errorf("the update has scheduled a shutdown for %s; to continue without it, run: shutdown -c", human.Time(at))
 	}
 
 	// logind forgets the schedule when its time has come, so this question must be the second.

@@ -67,7 +67,7 @@ func (j *Job) alternative() string {
 	}
 	return fmt.Sprintf("To disable it, run on each machine: systemctl disable --now %s\n"+
 		"Give the service this line instead, and see docs/guides/jobs.md:\n"+
-		"ExecStart=coordctl --credentials FOLDER run --lock %s --schedule '%s' -- COMMAND",
+		"ExecStart=coordctl --credentials DIR run --lock %s --schedule '%s' -- COMMAND",
 		input.ShellWord(unit.TimerTemplate+"@"+j.Short()), input.ShellWord(j.Name), times)
 }
 

@@ -133,7 +133,7 @@ function summary(r) {
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, actionOf(r)), r.reason && [": ", el("bdi", {}, r.reason)]), tag(r.state)),
     el("progress", {max: r.machines, value: done + skipped, "aria-label": "Machines that are done"}),
     el("p", {}, el("bdi", {}, r.summary), ". ", r.expected_end && expectedEnd(r),
-      r.state === "paused" && decided("Paused", r.paused), r.canceled && decided("Canceled", r.canceled),
+      r.state === "paused" && decided("Paused", r.paused), r.canceled && decided("Cancelled", r.canceled),
       r.restored && r.state === "canceled" && "The store was restored since it began."),
     r.notes?.map((note) => el("p", {}, el("bdi", {}, note))),
     untried && el("p", {class: "warn"}, `${many(untried.count, "machine")} got a version of a package that no canary has run: `, el("bdi", {}, few(untried))),
@@ -144,7 +144,7 @@ function summary(r) {
 function problems(r, most, showAll, changing) {
   const {problems: all = []} = r;
   const machineOf = (p) => r.targets.find((m) => m.id === p.id && m.hostname === p.hostname);
-  return all.length > 0 && [table("cards", ["Needs a person", "Why", "What helps", ""], all.slice(0, most).map((p) => el("tr", {},
+  return all.length > 0 && [table("cards", ["Needs an operator", "Why", "What helps", ""], all.slice(0, most).map((p) => el("tr", {},
     el("th", {scope: "row"}, p.id ? machineLink(r, p) : el("a", {href: link("reboots", fromText(r.group))}, "The group"), tag(p.kind)),
     cell("Why", el("bdi", {}, p.why)),
     cell("What helps", p.advice?.map(({when: condition, command}) => el("div", {}, el("span", {class: "note"}, `${condition}: `), el("code", {}, el("bdi", {}, command))))),
@@ -256,7 +256,7 @@ function machineActions(r, m, changing) {
     title: `Try ${r.update ? "the update of " : ""}${nameOf(m)} again?`, action: "Retry", text: "It may begin at once.",
   });
   const skip = about("skip", ({state}) => state === "skipped", `${nameOf(m)} is left out.`, {
-    title: `Go on without ${nameOf(m)}?`, action: "Skip", fields: {reason: reasonField},
+    title: `Continue without ${nameOf(m)}?`, action: "Skip", fields: {reason: reasonField},
     text: [`This ${nounOf(r)} leaves it out. If it has a slot, it keeps that.`, m.state === "updating" && "This does not stop the update that runs there."],
   });
   return !r.ended && el("div", {class: "actions"},

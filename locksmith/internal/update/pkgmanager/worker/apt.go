@@ -90,10 +90,10 @@ func (a *apt) refresh(ctx context.Context, in index) (warning string, err error)
 			return "", failure
 		}
 		if err := a.updateSecurityLists(ctx, dir); err != nil {
-			fmt.Fprintln(a.log, "Cannot go on with the security repositories alone:", err)
+			fmt.Fprintln(a.log, "Cannot continue with the security repositories alone:", err)
 			return "", failure
 		}
-		warning = "a repository has failed, and the update goes on because it is no security repository: " + failure.Error()
+		warning = "a repository has failed, and the update continues because it is no security repository: " + failure.Error()
 	}
 
 	if a.options.security && len(securityListPrefixes(os.DirFS(dir))) == 0 {

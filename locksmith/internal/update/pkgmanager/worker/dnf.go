@@ -253,7 +253,7 @@ func (d *dnf) finish(ctx context.Context, in index, unfinished []string) error {
 	replaced := without(unfinished, installed)
 	if again := without(unfinished, replaced); len(again) > 0 {
 		if err := d.transact(ctx, append(d.command("reinstall", in, d.options.general, "--assumeyes"), again...)); err != nil {
-			return fmt.Errorf("the interrupted update is not finished; to go on anyway, remove %s: %w", dnfState.Path(beforeFile), err)
+			return fmt.Errorf("the interrupted update is not finished; to continue anyway, remove %s: %w", dnfState.Path(beforeFile), err)
 		}
 	}
 	return os.Remove(dnfState.Path(beforeFile))
