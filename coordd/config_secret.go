@@ -84,7 +84,7 @@ func (c *Config) settleProtected() error {
 	}
 	c.protected = true
 	if !c.hasSecret() {
-		return fmt.Errorf("%w: the data in %s belong to a cluster that is protected by a secret: give --secret-file again. To run without it on purpose, delete %s",
+		return fmt.Errorf("%w: the data in %s belongs to a cluster that is protected by a secret: give --secret-file again. To run without it on purpose, delete %s",
 			ErrConfig, c.dataDir(), c.layout().Protected(c.observes()))
 	}
 	c.InitialAdvertisePeerURLs = member.AllWithTLS(c.InitialAdvertisePeerURLs) // with AllowPlain, they may lack it

@@ -79,7 +79,7 @@ func TestMemberWithoutItsDataIsRefused(t *testing.T) {
 	harness.ExpectExit(t, lost, "has run in this cluster before")
 	other.Kill()
 	testenv.Must(t, lost.Start("--data-dir", other.DataDir))
-	harness.ExpectExit(t, lost, "belong to member "+other.Name)
+	harness.ExpectExit(t, lost, "belongs to member "+other.Name)
 	harness.StartAll(t, lost, other)
 }
 

@@ -69,7 +69,7 @@ func TestRestoreForOtherFlagsPrintsTheCommand(t *testing.T) {
 			c := harness.StartSpec(t, cluster.Spec{Size: test.size, NoUsers: true})
 			restoreUnnamed(t, c, test.flags...)
 			for _, m := range c.Members {
-				harness.ExpectRefusal(t, m, "were restored for member")
+				harness.ExpectRefusal(t, m, "was restored for member")
 				restoreAsAdvised(t, m)
 			}
 
@@ -93,10 +93,10 @@ func TestRestoredMemberAdoptsOnlyAListOfItself(t *testing.T) {
 
 	usual := slices.Clone(m.Flags)
 	m.Flags = append(slices.Clone(usual), "--initial-cluster=")
-	harness.ExpectRefusal(t, m, "were restored for member", "add --initial-cluster with all members")
+	harness.ExpectRefusal(t, m, "was restored for member", "add --initial-cluster with all members")
 
 	m.Flags = append(slices.Clone(usual), "--initial-cluster="+m.Name+"="+m.PeerURL+",other=https://127.0.0.1:1")
-	harness.ExpectRefusal(t, m, "were restored for member", "list only this one in --initial-cluster")
+	harness.ExpectRefusal(t, m, "was restored for member", "list only this one in --initial-cluster")
 
 	m.Flags = usual
 	harness.StartReady(t, m, "--initial-cluster-state=existing")
@@ -204,7 +204,7 @@ func TestRestoredMemberThatHasRunAdoptsNothing(t *testing.T) {
 	harness.StartReady(t, m, "--name", "default", "--initial-advertise-peer-urls", defaultURL, "--initial-cluster", "default="+defaultURL)
 	m.Stop()
 
-	harness.ExpectRefusal(t, m, "belong to member default")
+	harness.ExpectRefusal(t, m, "belongs to member default")
 	restoreAsAdvised(t, m)
 	harness.StartReady(t, m)
 	harness.WantKeys(t, harness.NewClient(t, m.ClientURL), "kept", 1)

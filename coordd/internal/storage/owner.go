@@ -57,7 +57,7 @@ func (s *Storage) checkFlagsAreOf(stored *coordpb.Member) error {
 
 func (s *Storage) otherOwnerError(stored *coordpb.Member) error {
 	urls := strings.Join(s.PeerURLs, ",")
-	err := fmt.Errorf("coordd: the data in %s belong to member %s at %s, but the flags say %s at %s: use the flags of that member, with --join if it had that, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
+	err := fmt.Errorf("coordd: the data in %s belongs to member %s at %s, but the flags say %s at %s: use the flags of that member, with --join if it had that, or another --data-dir. If that member itself has a new name and new URLs, start it with --name %s, run 'coordctl member update %x --peer-urls=%s', and then restart it with the new name",
 		s.Dir.Data, stored.Name, strings.Join(stored.PeerUrls, ","), s.Name, urls, input.ShellWord(stored.Name), stored.Id, input.ShellWord(urls))
 	if s.isUnnamed() {
 		return fmt.Errorf("%w. If the data was restored, and you need no write since then, %s", err, s.adviseRestoreAgain())

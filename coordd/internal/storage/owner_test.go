@@ -43,7 +43,7 @@ func TestOwnerOfData(t *testing.T) {
 		if !tc.isRefused && err != nil {
 			t.Errorf("%s: %v", tc.does, err)
 		}
-		if tc.isRefused && (err == nil || !strings.Contains(err.Error(), "belong to member a at "+own[0]) || !strings.Contains(err.Error(), "--name a")) {
+		if tc.isRefused && (err == nil || !strings.Contains(err.Error(), "belongs to member a at "+own[0]) || !strings.Contains(err.Error(), "--name a")) {
 			t.Errorf("%s: %v; want an error that names the owner of the data and a remedy", tc.does, err)
 		}
 	}

@@ -62,7 +62,7 @@ func (s *Storage) restoredForOtherFlagsError(stored *coordpb.Member) error {
 		list = " of the cluster " + s.InitialCluster
 	}
 
-	return fmt.Errorf("coordd: the data in %s were restored for member %s of the cluster %s, but the flags say member %s at %s%s. "+
+	return fmt.Errorf("coordd: the data in %s was restored for member %s of the cluster %s, but the flags say member %s at %s%s. "+
 		"If the flags and --data-dir are right, %s",
 		s.Dir.Data, stored.GetName(), member.Describe(s.Store.Members()), s.Name, strings.Join(s.PeerURLs, ","), list, s.adviseRestoreAgain())
 }

@@ -38,7 +38,7 @@ func (r *Replica) checkLogs(from uint64, remote member.Logs) error {
 	voters := r.Store.ConfState().GetVoters()
 	differing := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { _, differs := r.differ.Load(id); return !differs })
 	if len(differing) > len(voters)/2 {
-		r.Fail(fmt.Errorf("coordd: the data in %s do not belong to the cluster that runs: most members were erased or restored since, or this one was. To use the data of the others, move %[1]s away and add %s to the flags for one start",
+		r.Fail(fmt.Errorf("coordd: the data in %s does not belong to the cluster that runs: most members were erased or restored since, or this one was. To use the data of the others, move %[1]s away and add %s to the flags for one start",
 			r.Dir.Data, damage.RebuildFlag))
 	}
 	return err
