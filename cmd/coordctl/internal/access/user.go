@@ -116,7 +116,7 @@ func userPasswdCommand(f *pflag.FlagSet) cli.Command {
 	return cli.Command{
 		Use:   "passwd <user name>",
 		Short: "Change a user's password",
-		Long: `Change a user's password. The old one stops working at once, and so do the directory and the certificate that
+		Long: `Change a user's password. The old one stops working immediately, and so do the directory and the certificate that
 'coordctl credentials new' has made for the user. 'coordctl credentials renew' also writes those again.`,
 		Example: `  coordctl user passwd alice
   pwgen 20 1 | coordctl user passwd deploy --interactive=false`,

@@ -16,7 +16,7 @@ var Command = cli.Command{
 	Use:   "credentials",
 	Short: "Give a machine, a program or a person access to a cluster with a secret",
 	Long: `Credentials are a user with a random password, in a directory with the files user, password, endpoints and ca.pem.
-'coordctl user list' shows the users. 'coordctl user delete NAME' ends the access of one at once.`,
+'coordctl user list' shows the users. 'coordctl user delete NAME' revokes one immediately.`,
 	Example: `  coordctl credentials new web-7 --role reboots
   coordctl credentials grant web-7 --lock-prefix cron/
   coordctl credentials renew web-7`,
@@ -83,10 +83,12 @@ func renewCredentialsCommand(f *pflag.FlagSet) cli.Command {
 and modes of the files. The directory keeps its endpoints, unless you give --client-urls. Without that flag, the command refuses
 a directory of another cluster.
 
-The old password stops working at once. A running program logs in with the new one when its directory has it. Until then it
+The old password stops working immediately. A running program logs in with the new one when its directory has it. Until then it
 cannot renew its locks, and loses them within their TTL. Running commands of coordctl, such as a backup, may end meanwhile.
 
-The user's certificates end too. The directory gets a new one if it had one, or with --certificate. That needs the secret.`,
+The user's certificates end too. The directory gets a new one if it had one, or with --certificate. That needs the secret.
+
+Run only one renew for a user at a time, and repeat one that was interrupted.`,
 		Example: `  coordctl credentials renew web-7`,
 		Formats: output.PlainFormats,
 		Args:    cli.OneNonEmpty("the name of a user").Naming(cli.User.AsTyped()),

@@ -16,7 +16,7 @@ func grantCredentialsCommand(f *pflag.FlagSet) cli.Command {
 	return cli.Command{
 		Use:   "grant NAME",
 		Short: "Give an existing user more permissions",
-		Long: `Give the existing user NAME more permissions, with the flags of 'coordctl credentials new'. They apply at once, and the
+		Long: `Give the existing user NAME more permissions, with the flags of 'coordctl credentials new'. They apply immediately, and the
 user's password and directory stay. This also works in a cluster without a secret.
 
 The command prints the roles that it grants. 'coordctl user revoke-role NAME ROLE' takes one away.`,

@@ -33,7 +33,7 @@ func refreshCredentialsCommand(f *pflag.FlagSet) cli.Command {
 step of a change of the secret, on a member or with --secret-file. Then copy the directory to the client.
 
 The password and the endpoints stay, and running clients keep their access. The directory must have the user's current password.
-An earlier certificate stays valid until its secret is deleted. To end it at once, use 'credentials renew'.`,
+An earlier certificate stays valid until its secret is deleted. To revoke it immediately, use 'credentials renew'.`,
 		Example: `  coordctl credentials refresh web-7`,
 		Formats: output.PlainFormats,
 		Args:    cli.OneNonEmpty("the name of a user"),
