@@ -17,7 +17,7 @@ var alarmCommand = cli.Command{
 	Long: `List or clear the alarms of the members.
 
   NOSPACE  the store of a member has reached its quota, or most disks are full; the cluster refuses writes
-  CORRUPT  the data of a member differ from those of the other members
+  CORRUPT  the data of a member differs from that of the other members
 
 An alarm stays active until you clear it with disarm. With a retention, NOSPACE also ends by itself: see 'coordctl retention --help'.
 The alarm of full disks always ends by itself. It has the member ID 1684632427, and list names the disks.`,

@@ -35,7 +35,12 @@ func consoleCommand(f *pflag.FlagSet) cli.Command {
 forwards a port of this machine to the cluster, over TLS.
 
 It adds no rights: sign in with a user and its password, such as those from 'coordctl credentials new alice --role root'.
-To use a browser on another machine, run there: ssh -L 2378:127.0.0.1:2378 THIS-MACHINE`,
+To use a browser on another machine, run there: ssh -L 2378:127.0.0.1:2378 THIS-MACHINE
+
+The Keys screen exports a prefix at one revision, as JSON: "revision", and a list "keys" of objects with "key" and "value".
+Binary data is in "key_base64" and "value_base64". Import reads such a file or the output of 'coordctl get -w json', in
+UTF-8 or in UTF-16 with a byte-order mark, and never deletes a key. In a key's name, \u{a0} stands for an invisible
+character and \x{ff} for a byte that is not text. Type them as shown. Any other backslash stands for itself.`,
 		Example: `  coordctl console
   coordctl --credentials alice console --no-browser`,
 		Formats: "simple",

@@ -17,7 +17,8 @@ func defragCommand(f *pflag.FlagSet) cli.Command {
 		Use:   "defrag",
 		Short: "Return free space in the store to the file system",
 		Long: `Return free space in the store to the file system, one member after the other. Compaction frees this space, but does
-not make the file smaller. An etcd server answers no requests while it defragments.
+not make the file smaller. A member of coordd keeps serving, and takes about twice as long while clients use it.
+An etcd server answers no requests while it defragments.
 
 This can take minutes for a large store and has no time limit unless you set --command-timeout. If a member does not
 report the result, coordctl stops: that member may still be busy, and the next one would be busy at the same time.`,

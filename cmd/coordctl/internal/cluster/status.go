@@ -40,9 +40,12 @@ commands that help. Then each area has a line. Name areas to check only those:
 
   ` + strings.Join(areaNames(), ", ") + `
 
-The command changes nothing. It answers within 3 seconds, also if members hang or the quorum is lost; --command-timeout
-allows more. What it cannot see is unknown: credentials with --role status-viewer see all. etcd does not tell its disks,
-its protection and its backups.
+The command changes nothing. It answers within 3 seconds, even if members hang or the quorum is lost; --command-timeout
+allows more. What it cannot see is unknown: credentials with --role status-viewer see all. etcd does not report its disks,
+protection or backups, so name the other areas there.
+
+Pass the same --endpoints as your clients to check those too. The suggested commands are for the packages: in containers
+or pods, use the equivalents of that platform. A cluster that is still forming is NOT READY, with exit code 2.
 
 In json, the code of each problem is stable; the texts are not.
 

@@ -1,5 +1,13 @@
 // Package console serves the web console: static files, embedded in the program. The page has no special permissions:
 // it calls the member's public API as the user who is logged in.
+//
+// An action applies only to what the user saw: if its subject changes while the user confirms, nothing is changed. Pause is
+// the exception: it always succeeds, and keeps the earlier reason after the new one.
+//
+// To keep large fleets cheap, Reboots and Rollouts load 50 machines of a group or a stage at first, and those that are
+// rebooting or need an operator. Their counts and their search cover the whole group. The overview, and the screens of a
+// group with thousands of machines, can be up to 20 seconds behind. A member that is embedded in another program serves
+// no status report.
 package console
 
 import (

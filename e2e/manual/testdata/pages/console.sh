@@ -1,4 +1,4 @@
-on_member console
+on_member monitoring
 example monitoring 'coordctl credentials new alice'
 unset DISPLAY WAYLAND_DISPLAY # it opens no browser then
 example monitoring 'coordctl --credentials alice console' &
