@@ -1,4 +1,4 @@
-// Package credentials reads the folders that `coordctl credentials new` makes for clients of a cluster with a secret.
+// Package credentials reads the directories that `coordctl credentials new` makes for clients of a cluster with a secret.
 //
 //	user        the name of a user of the store
 //	password    its password
@@ -27,10 +27,10 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
-// Variable is the environment variable that names the folder of a program which is given none.
+// Variable is the environment variable that names the directory of a program which is given none.
 const Variable = "COORDD_CREDENTIALS"
 
-// The files of a folder.
+// The files of a credentials directory.
 const (
 	UserFile      = "user"
 	PasswordFile  = "password"
@@ -43,7 +43,7 @@ const (
 	maxFileBytes = 1 << 20
 )
 
-// Folder is the content of a folder at one moment.
+// Folder is the content of a credentials directory at one moment.
 type Folder struct {
 	Dir       string
 	User      string
@@ -54,7 +54,7 @@ type Folder struct {
 	certificate *tls.Certificate // nil if the folder has none
 }
 
-// Read reads a folder. Its errors wrap an [fs.PathError], and never quote the password.
+// Read reads a credentials directory. Its errors wrap an [fs.PathError], and never quote the password.
 func Read(dir string) (*Folder, error) {
 	f, err := read(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -110,13 +110,13 @@ func readFile[T any](dir, name string, parse func(string) (T, error)) (value T, 
 	return value, nil
 }
 
-// String names the folder and its user, so that printing a Folder shows no password.
+// String names the directory and its user, so that printing a Folder shows no password.
 func (f *Folder) String() string { return fmt.Sprintf("credentials of %s in %s", f.User, f.Dir) }
 
 // Config returns the configuration of a client. Each connection reads the CAs again, and each login the user and the
 // password, so a running program follows their renewal. Append to its DialOptions; do not replace them.
 //
-// If the store refuses the password after an earlier login has succeeded, calls wait for a new one in the folder. They
+// If the store refuses the password after an earlier login has succeeded, calls wait for a new one in the directory. They
 // wait until their context ends, or until 30 s after the first refusal. Clients that share a configuration share that time.
 func (f *Folder) Config() clientv3.Config {
 	secure := f.tls()
