@@ -77,10 +77,10 @@ func newServices(t *testing.T) *services {
 
 func (s *services) block(beginning string) string { return doccode.Find(s.T, "services", beginning) }
 
-// TestServiceAndTimerRunOnce follows docs/guides/services.md and docs/guides/services.md, and then breaks one thing after the other.
+// TestServiceAndTimerRunOnce follows docs/guides/services.md, and then breaks one thing after the other.
 func TestServiceAndTimerRunOnce(t *testing.T) {
 	s := newServices(t)
-	s.followFirstSteps()
+	s.runSmallestService()
 	s.sh(s.a, "systemctl start lock-leader@scheduler")
 	s.awaitProblem("service_not_confined", "systemctl enable lock-leader@scheduler")
 	s.sh(s.a, "systemctl stop lock-leader@scheduler; rm -f /srv/shared/scheduler")
@@ -145,20 +145,25 @@ func (s *services) show(m *machines.Machine, block string) {
 	}
 }
 
-func (s *services) followFirstSteps() {
-	block := func(beginning string) string { return doccode.Find(s.T, "services", beginning) }
-	for i, m := range s.Machines { // in turn, because the page says who leads next
-		m.WriteFile("/etc/systemd/system/hello.service", block("[Service]"))
-		s.sh(m, block("coordctl credentials new")+block("systemctl enable"))
+// runSmallestService elects a unit of two lines, with a user for each machine, and crashes it.
+func (s *services) runSmallestService() {
+	for i, m := range s.Machines { // in turn, so that a leads and b is next
+		m.WriteFile("/etc/systemd/system/hello.service", "[Service]\nExecStart=/bin/sh -c 'echo \"hello from %H\"; exec sleep infinity'\n")
+		s.sh(m, `coordctl credentials new "hello-$(hostname)" --lock-prefix hello/ --dir /etc/locksmith/services/hello
+systemctl enable --now lock-leader@hello
+`)
 		s.await(m, fmt.Sprintf("coordctl locks --kind election hello | grep -cE '^  (holding|waiting)' | grep -x %d", i+1))
 	}
 	s.await(s.a, "systemctl is-active hello; locksmithctl service list hello | grep -c '  standby$' | grep -x 2")
-	s.show(s.c, block("locksmithctl service list"))
-	s.show(s.b, block("systemctl start"))
-	s.sh(s.a, block("systemctl kill"))
+	s.show(s.c, "$ locksmithctl service list hello\nhello: a leads since 2026-12-30 23:20:11 UTC\n  a  leader\n  b  standby\n  c  standby\n")
+	s.show(s.b, "$ systemctl start hello\n$ systemctl show --property=ActiveState hello\nActiveState=inactive\n")
+	s.sh(s.a, "systemctl kill --signal=KILL hello")
 	s.await(s.b, "journalctl --unit hello | grep 'hello from'")
-	s.show(s.b, block("journalctl"))
-	s.onAll(block("systemctl disable"))
+	s.show(s.b, "$ journalctl --unit hello --output cat --grep 'hello from'\nhello from b\n")
+	s.onAll(`systemctl disable --now lock-leader@hello
+coordctl user delete "hello-$(hostname)"
+rm -r /etc/systemd/system/hello.service /etc/locksmith/services/hello
+`)
 }
 
 func (s *services) followGuide() {
