@@ -31,8 +31,9 @@ The command gets these variables. Its exit code is coordctl's, or 128 and the nu
 
 coordctl releases the lock when the command has ended. After TERM or INT, it waits for all descendants of the command too.
 If the lock is in danger or coordctl is killed, they all get TERM, and KILL before another holder can get the lock. If the
-lock is broken, they get KILL at once. The exit code for a lost lock is 1. coordctl cannot end processes of other users, or
-work begun through ssh or docker: coordctl run --help has the details.
+lock is broken, they get KILL immediately. The exit code for a lost lock or an interrupted wait is 1. coordctl cannot end
+processes of other users, or work begun through ssh or docker. coordctl run --help has the details, and the default of its
+--kill-after applies here.
 
 The command can read from a terminal, but as with etcdctl it gets no other standard input. coordctl warns if a pipe or a
 file has data for it. Use coordctl run for such input, and for fencing tokens.`,

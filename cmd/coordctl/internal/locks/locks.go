@@ -47,7 +47,11 @@ barriers and latches count for it only with --kind, because they remain when a l
   delayed   the client crashed while it held the lock, and nobody gets the lock until its lock delay has passed
   unknown   the client is first in the queue, but coordctl cannot tell whether it waits for a key below NAME/
 
-A lock in etcd's layout alone, as of etcdctl, also waits for older data below NAME/. The list names such a key.
+A lock in etcd's layout alone, as of etcdctl, also waits for older data below NAME/. The list names such a key. Move the
+key or rename the lock, because coordctl locks break does not delete it.
+
+The holder ? uses etcd's library, which records no host. You cannot ask it to release the lock, but you can break the lock.
+The state unknown means that you may not read the keys below NAME/. ask and break still reach that client.
 
 Below the locks come closed barriers, the rounds of double barriers, and latches. A party of a round is in one of these states:
 
@@ -67,6 +71,9 @@ The age is the time since the client began to wait, by the clock of its host.
 
 The list includes the locks and elections of etcdctl and etcd's library. It omits what the user may not read: credentials
 with --lock-prefix see their own names, and those with --role lock-viewer see all but queues.
+
+Without names, coordctl queries each lease. If that times out in a cluster with thousands of leases, give a name, raise
+--command-timeout, or use the console.
 
 With --watch -w json, each list is one line.`,
 		Example: `  coordctl locks

@@ -52,19 +52,32 @@ The first -n becomes the semaphore's limit. A higher -n does not raise it, and a
 every -n. A semaphore and a lock of one name do not wait for each other. So if the semaphore's limit is 1, coordctl refuses
 to run the command under one of them while another client holds the other.
 
+coordctl waits for the lock through outages of the cluster, and prints why. A refusal, such as a wrong password, ends the
+wait. Locks are not reentrant. coordctl warns if it waits for a lock under which it runs, but cannot tell across sudo or ssh.
+If somebody asks for the lock (coordctl locks ask), coordctl prints who and why. With --yield, the command also gets TERM.
+
+Signals and processes:
+
 The command gets the standard input and the terminal, as under flock. On a terminal it shares coordctl's process group,
-and otherwise it has its own. coordctl passes on the signals INT, TERM, HUP, QUIT, USR1 and USR2, but INT and HUP stay
-ignored if its caller ignores them. coordctl releases the lock when the command and its descendants in that group have
-ended. A daemon that has left the group lives on. If the cluster does not confirm the release, coordctl only warns.
+and otherwise it has its own. coordctl passes INT, TERM, HUP, QUIT, USR1 and USR2 on to the command and its descendants in
+that group. If the caller ignores INT, HUP or a signal of job control, the command does too. Other signals are reset, so
+use env --ignore-signal for those.
 
-After TERM, INT or --yield, or if the command has died of a signal, coordctl keeps the lock until
-all descendants of the command have ended, in any group or session. It names those for which it waits. A further TERM or
-INT then sends TERM to all of them.
+coordctl releases the lock when the command and its descendants in that group have exited. A daemon that has left the group
+keeps running. If the cluster does not confirm the release, coordctl only warns, and the lock expires after its TTL.
 
-If the cluster does not confirm the lock in time, or coordctl is stopped (Ctrl-Z), all descendants get TERM and, after
---kill-after, KILL. Only then can another client get the lock. If coordctl is killed, they get TERM at once and KILL within
-5 s, and the lock lasts for its TTL. A second process, lock-supervisor, sees to that. If somebody breaks the lock, they get
-KILL as soon as coordctl hears of it: at once, or up to about 20 s later while a member is degraded.
+After TERM, INT or --yield, or if the command dies of a signal, coordctl keeps the lock until all descendants have exited,
+in any group or session. It names those for which it waits. A further TERM or INT sends TERM to all of them.
+
+If the lock is in danger:
+
+If the cluster does not confirm the lock in time, or coordctl stays suspended (Ctrl-Z), all descendants get TERM and, after
+--kill-after, KILL. Only then can another client get the lock. A suspended job that coordctl may not kill, as under sudo,
+continues in the background and keeps the lock. If somebody breaks the lock, all descendants get KILL as soon as coordctl
+is notified: immediately, or up to about 20 s later while a member is degraded.
+
+If coordctl is killed, a second process, lock-supervisor, sends TERM immediately and KILL within 5 s. The lock then lasts
+for its TTL. If lock-supervisor is killed, all descendants get KILL, and the exit code is 137.
 
 This work can continue without the lock, and only a check of the token protects resources from it:
   - processes of other users, as under sudo, unless coordctl runs as root
@@ -73,27 +86,25 @@ This work can continue without the lock, and only a check of the token protects 
   - the command's descendants, if coordctl and lock-supervisor are both killed
   - without Linux and /proc: processes that left the group, and all while coordctl is stopped or after it was killed
 
---schedule runs a job on one host, although a timer or cron starts it on several: see docs/guides/jobs.md. A start belongs to the
-latest due time, or to the next one if that is at most a minute away, and at most a tenth of the time between the two. The
-job runs once for each due time. The other hosts wait while it runs, say that they skip it, and exit with 0, even if the job
-has failed. Another host runs the job if it was interrupted: its host died or lost the lock, or coordctl got INT, TERM, HUP
-or QUIT. A command that dies of a signal has failed, unless one of these happens before, or within a second. A command of
-root that fails while systemd stops its host's units for a shutdown counts as interrupted too.
-A job does not begin while the store has no space to record it.
-coordctl jobs shows the last runs, and has the commands retry and cancel. Without --schedule, a command under the lock of
-a job is recorded as a run by hand.
+Without Linux and /proc, Ctrl-Z has no effect, and a prompt on /dev/tty fails. Such a prompt works under coordctl lock
+on a terminal, but that can then stop only the command's own process.
 
-A start that has waited takes the latest due time when it gets the lock. Once the next due time has passed, it skips if a
-newer start waits too, and fails if the cluster is away.
+Jobs:
 
---once-per does the same without a schedule. A job does not run if another has begun within half of that duration, by the
-hosts' clocks, so a host that starts late can cancel the next run. It records when a job has begun, while --schedule and the
-libraries record when it was due: do not use both for one name.
+--schedule runs a job once for each due time, although a timer or cron starts it on several hosts: see docs/guides/jobs.md.
+The other hosts wait while it runs. Then they skip it and exit with 0, even if it failed. A job does not start while the
+store has no space to record it. docs/reference/schedules.md says which due time a start belongs to.
 
-coordctl waits for the lock through outages of the cluster, and says why it waits. A refusal ends the wait at once. Locks
-are not reentrant: coordctl warns if it waits for a lock under which it runs itself.
+Another host repeats a job that was interrupted: its host died or lost the lock, or coordctl got INT, TERM, HUP or QUIT.
+A command of root that fails while systemd stops the units for a shutdown counts as interrupted too. Other users cannot
+query systemd that late, so start their jobs with a timer instead of cron if they must be repeated.
 
-If somebody asks for the lock (coordctl locks ask), coordctl prints who and why. With --yield the group also gets TERM.
+A command that dies of a signal has failed, unless it was interrupted before or within a second. So a script with
+trap 'kill 0' EXIT fails, or on a terminal interrupts its own run. In bash, stop its background processes with:
+  trap 'kill $(jobs -p) 2>/dev/null || true' EXIT
+
+--once-per does the same without a schedule. It skips the job if a run started within half of that duration, by the
+hosts' clocks, so a host that starts late can cancel the next run. Do not mix it with --schedule or the libraries for one name.
 
 Exit codes:
   the command's, or 128 and the number of the signal that ended it
