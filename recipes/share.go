@@ -10,7 +10,7 @@ package recipes
 // stuck lock.
 //
 // A registration outlasts a crash by one TTL, so the plan can name an owner that never asks for its shard. With a worker that
-// crashes again and again, that would last for ever. So any worker adopts a shard that nobody has asked for during one TTL,
+// crashes again and again, that would last forever. So any worker adopts a shard that nobody has asked for during one TTL,
 // and keeps it until the planned owner waits for it.
 //
 // A worker follows a new plan only after settleTime. If the workers change more often than that, as in a quick deploy, each
@@ -81,8 +81,25 @@ const maxShards = 1024
 // shards, and the log names the shard, with the stack of a panic. Set
 // [Locker.RetryFailedShards] to retry errors and panics instead, or else one bad shard ends each worker in turn.
 //
+// # The locks of a shared name
+//
+// Each worker also holds "mail/workers" as a reader. Give no other lock a name below "mail/", because each worker reads and
+// watches all of those. A program that locks "mail/7" keeps the workers from that shard, and one that locks "mail/workers"
+// keeps new workers from joining. If an operator breaks a worker's hold of "mail/workers", the worker gives up all its shards
+// and joins again. These locks do not exclude etcd's tools, and the lock "mail" is unrelated to them.
+//
+// # The number of shards
+//
+// Choose several times as many shards as you will ever have workers, so that the work is spread evenly. 64 suits up to about 16
+// workers. Do not choose far more: each shard costs a goroutine, a key and a watch, and two commits when it moves. On a
+// store with users, a single worker needs several seconds to take 1,024 shards.
+//
 // The error is ErrShardsDiffer, before any shard is taken, if other workers use the name with another number of shards.
-// Tokens do not fence across such numbers, so stop all workers before you change it.
+// Another number puts the same data into another shard, and tokens of different shards do not fence each other. To change it:
+//
+//  1. Stop all workers, and make sure that their processes have exited. A frozen worker could wake up and write.
+//  2. Wait until coordctl locks shows no lock below the name. After a crash, that takes one TTL.
+//  3. Start the workers with the new number.
 func Share(
 	ctx context.Context, client *clientv3.Client, name string, shards int,
 	f func(ctx context.Context, shard int, token fence.Token) error,

@@ -13,7 +13,7 @@ command coordctl secret new /etc/coordd/secret # from another tutorial
 unset -f coordd # the page starts it in the background
 example shards 'coordd 2>coordd.log'
 example shards 'createdb shop'
-text shards 'package main' >main.go
+cp "$CLONE/recipes/examples/outbox/main.go" .
 
 # Without a network, the module of e2e/databases, which has the driver, stands in for what go mod tidy would write.
 export GOFLAGS="$GOFLAGS -mod=mod '-ldflags=-s -w'" GOPROXY=off GONOSUMDB='*'
