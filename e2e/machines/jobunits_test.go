@@ -15,9 +15,11 @@ const (
 	appUnit = "[Service]\nExecStart=/bin/sleep infinity\nStateDirectory=app\n[Install]\nWantedBy=multi-user.target\n"
 	// endsItsHelpers dies of its own TERM, after its work.
 	endsItsHelpers = "#!/bin/bash\ntrap 'kill 0' EXIT\nsleep 600 &\nhostname >> /srv/shared/runs\n"
+	// recommendedTrap is what coordctl run --help suggests instead.
+	recommendedTrap = "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n"
 )
 
-// TestSecondDayOfTheGuidesTimers runs the drop-ins of docs/guides/jobs.md.
+// TestSecondDayOfTheGuidesTimers runs the drop-ins of docs/guides/jobs.md, and those of deploy/examples that it links to.
 func TestSecondDayOfTheGuidesTimers(t *testing.T) {
 	j := newJobs(t)
 	j.sh(j.a, "coordctl credentials new backup --lock-prefix backup/ --dir /srv/shared/folders/backup")
@@ -39,7 +41,7 @@ func TestSecondDayOfTheGuidesTimers(t *testing.T) {
 	j.sh(j.b, "systemctl enable --now lock-leader@scheduler")
 	j.awaitLeader(j.b)
 	j.onAll("systemctl enable --now lock-leader@scheduler")
-	j.fireGuidesTimer("report", report+doccode.Find(t, "jobs", "[Service]\nExecCondition="))
+	j.fireGuidesTimer("report", report+j.example("job-on-leader.conf"))
 	if runner := j.awaitRun(3); runner != j.b {
 		t.Errorf("%s has run the job, but b leads", runner.Name)
 	}
@@ -53,8 +55,8 @@ func TestSecondDayOfTheGuidesTimers(t *testing.T) {
 	j.awaitJob("failed")
 	j.awaitEnd("report", 4)
 
-	t.Log("With the guide's trap, it also succeeds.")
-	j.writeOnAll("/usr/local/bin/report", strings.Replace(endsItsHelpers, "trap 'kill 0' EXIT\n", doccode.Find(t, "jobs", "trap "), 1))
+	t.Log("With the recommended trap, it also succeeds.")
+	j.writeOnAll("/usr/local/bin/report", strings.Replace(endsItsHelpers, "trap 'kill 0' EXIT\n", recommendedTrap, 1))
 	j.onAll("chmod +x /usr/local/bin/report")
 	j.fireGuidesTimer("report", report)
 	j.awaitEnd("report", 5)
@@ -62,6 +64,11 @@ func TestSecondDayOfTheGuidesTimers(t *testing.T) {
 	j.onAll("systemctl disable --now report.timer")
 
 	j.backUpThroughReboots()
+}
+
+// example returns a file of deploy/examples.
+func (j jobs) example(name string) string {
+	return string(harness.ReadFile(j.T, "../../deploy/examples/"+name))
 }
 
 // fireGuidesTimer gives a job a drop-in of the guide, and makes it due once a day, beginning in a few seconds.
@@ -88,9 +95,9 @@ func (j jobs) awaitEnd(name string, runs int) {
 func (j jobs) backUpThroughReboots() {
 	j.writeOnAll("/etc/systemd/system/app.service", appUnit)
 	j.writeOnAll("/etc/systemd/system/backup.service", "[Service]\nType=oneshot\nExecStart=/usr/local/bin/cold-backup\n")
-	j.writeOnAll("/usr/local/bin/cold-backup", doccode.Find(j.T, "jobs", "#!/bin/sh")+"hostname >> /srv/shared/runs\n")
+	j.writeOnAll("/usr/local/bin/cold-backup", j.example("cold-backup")+"hostname >> /srv/shared/runs\n")
 	j.onAll("chmod +x /usr/local/bin/cold-backup; mkdir -p /var/backups; systemctl enable --now app; : > /srv/shared/runs")
-	dropIn := doccode.Find(j.T, "jobs", "[Service]\nExecStart=\n")
+	dropIn := j.example("cold-backup.conf")
 
 	j.fireGuidesTimer("backup", dropIn)
 	j.sh(j.awaitRun(1), "tar -tf /var/backups/app.tar.gz")

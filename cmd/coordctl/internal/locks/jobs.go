@@ -34,7 +34,13 @@ due time.
   cancelled    coordctl jobs cancel has ended it; no host repeats it
   refused      lock-timer@ does not support the job as it is set up on that host; its log says why
 
-A run by hand has no due time, and is never repeated.
+A run of Python or Node also counts as lost if its program was stopped.
+
+coordctl run with the job's lock but without --schedule is a run by hand. It has no due time, is never repeated, and does not
+replace a scheduled run. If it succeeds, the warning about a failed run ends.
+
+To pause a job briefly, hold its lock with coordctl lock NAME. The starts wait, and the job then runs once, for the latest
+due time. The pause also ends if that command dies or loses the lock.
 
 Times are in the time zone of this machine. The list omits what the user may not read: credentials with --lock-prefix see
 their own jobs, and those with --role lock-viewer see all.`,
