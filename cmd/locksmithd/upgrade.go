@@ -11,7 +11,11 @@ func newUpgradeCommand() *cobra.Command {
 		Use:   "upgrade apt|dnf [-- OPTION...]",
 		Short: "Install this machine's updates; the shipped update units run this",
 		Long: `upgrade finishes an interrupted update, removes unused kernels, installs all updates, and runs needrestart.
-The options are for apt-get or dnf. It takes no slot and drains nothing.
+The options are for apt-get or dnf. With apt, --autoremove also removes all unused packages afterwards.
+
+Outside a rollout, it takes no slot, drains nothing and installs the newest versions. needrestart then only
+lists services, unless you have set its mode. upgrade fails if a daemon that ran before is not back within
+30 seconds, even one in health.ignore_units.
 To update machines in turn, run: locksmithctl rollout start --update`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -18,7 +18,16 @@ import (
 // only to a version of a security repository, and still installs a new dependency from any repository.
 //
 // apt obeys the first pin that matches, and reads its directory of preferences after its file. So one file replaces both:
-// it has all pins of the operator, and then securityPins.
+// it has all pins of the operator, and then securityPins. It follows that:
+//
+//   - A package with only an ordinary update stays, and is not listed as kept back.
+//   - A package with a security update and a newer ordinary one gets the security update.
+//   - A security update that needs an ordinary update is left out with a warning, and the machine is not up to date. The same
+//     holds if the default release, or a pin for all packages, outranks the security repository.
+//   - If the operator's pins choose another version than the latest security update, it is installed with a warning.
+//
+// The machine waits for a security repository that fails, and for any repository in the same stanza of a .sources file.
+// For other repositories it continues with their last index.
 
 const (
 	allPinsFile      = pkgmanager.RunDir + "/preferences"
