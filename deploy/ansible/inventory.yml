@@ -1,5 +1,5 @@
 ---
-# An example inventory for site.yml. docs/guides/ansible.md lists all variables.
+# An example inventory for site.yml. The end of vars.yml explains all variables.
 coordd_members: # run the store and an agent
   hosts:
     a: {ansible_host: 10.0.0.1, stage: 0} # the canary

@@ -29,16 +29,33 @@ locksmith_ctl: locksmithctl --secret-file /etc/coordd/secret --endpoint {{ coord
 
 locksmith_night_units: [locksmith-night@%s.timer, lock-timer@locksmith-night@%s.service] # %s is the group
 
-# The variables that an inventory may set.
+# The variables that an inventory may set. The playbook warns of any other that begins with coordd or locksmith.
+# Ansible does not merge variables, so the locksmith_settings of a host replace those of "all". To vary one value, use a
+# variable of your own, as inventory.yml does with "stage".
 coordd_inputs:
+  # The address at which the other machines reach a member. The default is ansible_host, or else the host's name.
   - coordd_address
+  # true permits packages with a lower version.
   - coordd_allow_downgrade
+  # Whether the playbook starts the backup on this member. By default it does so on the first one. It never stops a backup.
   - coordd_backup
+  # Variables for backup.env, such as {BACKUP_KEEP: 14d}.
   - coordd_backup_settings
+  # The path of the package coordd on your own machine.
   - coordd_package
+  # The member's settings as variables, such as {COORDD_ZONE: rack-7}. They cannot change the list of members, the secret or
+  # the data directory, or force a new cluster.
   - coordd_settings
+  # The patch night of each group, such as {default: {start: "Sun 02:00 Europe/Berlin", length: 4h}}. Set it under "all".
+  # start is an OnCalendar= of systemd, and must be quoted. No machine begins later than length after it, by default 4h.
+  # A night has no other keys. To end the nights of a group, delete the group here, and run the playbook on all members.
   - locksmith_nights
+  # The path of the package locksmith on your own machine.
   - locksmith_package
+  # Flags of locksmithctl policy for each group, such as {default: --soak 1h, web: --max 2 --rollouts-only=false}. Set it under
+  # "all". Each group begins with --rollouts-only, and without a soak time. A flag that you delete keeps its last value.
   - locksmith_policies
+  # The agent's settings, except strategy, store.endpoints and store.prefix. They are added to locksmith_defaults above.
   - locksmith_settings
+  # The options of the update, such as --security. If you delete the variable, the hosts keep its last value, so set it to "".
   - locksmith_upgrade_options
