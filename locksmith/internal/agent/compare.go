@@ -52,6 +52,16 @@ func (a *Agent) owns(r *slots.Record) bool {
 }
 
 // compare compares the machine with the record of its slot; nil is no slot. why is for operators.
+// An operator can unlock a machine that is down, or restore the store, so an agent without a slot compares at intervals.
+// Each item names what the store has, and what the agent does:
+//
+//   - no slot of the machine: nothing; if the machine is drained, it runs the health checks and the `after` hooks
+//   - a slot that an operator or another program took for the machine: leaves it, and names the program and the command that releases it
+//   - a slot of another machine with the same machine ID: the same
+//   - its slot, from before the last boot: releases it; if it has just booted or is drained, after the health checks and the `after` hooks
+//   - its slot, which `locksmithctl reboot` has just taken: leaves it, and names the command
+//   - its slot, from this boot: continues the reboot, or cancels it and releases the slot
+//
 // TestCompare has the table of all combinations.
 func (a *Agent) compare(r *slots.Record) (do action, why string) {
 	switch {

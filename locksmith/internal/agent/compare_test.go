@@ -44,7 +44,7 @@ func (c combination) isOwn() bool {
 
 func (c combination) byAgent() bool { return c.program == slots.TakenByAgent }
 
-// answers is the table of all combinations, as docs/reference/agent.md has it: the first row that
+// answers is the table of all combinations, as the comment of compare has it: the first row that
 // matches applies.
 var answers = []struct {
 	store   string
@@ -127,18 +127,18 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// TestDocsHaveTheAnswers compares the table in docs/reference/agent.md with the one that TestCompare checks.
+// TestDocsHaveTheAnswers compares the list in the comment of compare with the table that TestCompare checks.
 func TestDocsHaveTheAnswers(t *testing.T) {
-	docs, err := os.ReadFile("../../../docs/reference/agent.md")
+	docs, err := os.ReadFile("compare.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "| The store has | The agent |\n|---|---|\n"
+	want := "//\n"
 	for _, row := range answers {
-		want += fmt.Sprintf("| %s | %s |\n", row.store, row.does)
+		want += fmt.Sprintf("//   - %s: %s\n", row.store, row.does)
 	}
-	if !strings.Contains(string(docs), "\n\n"+want+"\n") {
-		t.Errorf("docs/reference/agent.md must have this table:\n\n%s", want)
+	if !strings.Contains(string(docs), want+"//\n") {
+		t.Errorf("compare.go must have this list:\n\n%s", want)
 	}
 }
 
