@@ -71,7 +71,7 @@ play: ## a cluster to play with, and a page that explains it, until Ctrl-C; MEMB
 	@$(MAKE) --no-print-directory build
 	@bin/coordctl play $(MEMBERS:%=--members %)
 
-demo: ## a rollout with a canary and a machine that does not return, while the store replaces a killed member; about two minutes, after compiling (PAUSE=1 waits for a look at the console)
+demo: ## workers under a fenced lock, and then a fleet that reboots in turn while the store replaces a killed member; about two minutes, after compiling (PAUSE=1 waits for a look at the console)
 	@echo 'Compiling. The first time, this takes minutes.'
 	@$(MAKE) --no-print-directory build
 	$(GO) run ./e2e/demo $(if $(PAUSE),-pause)
@@ -90,7 +90,7 @@ TEST       = MAKEFLAGS= $(GO) test -count=1 $(TEST_FLAGS)
 CACHE     := $(if $(CI),off,on)
 QUICK_on   = MAKEFLAGS= .ci/cached-test $(GO) '$(PACKAGES)' $(TEST_FLAGS) -short
 QUICK_off  = $(TEST) -short $(PACKAGES)
-# Builds the programs into a folder. Without the profile, they share their compiled packages with the tests.
+# Builds the programs into a directory. Without the profile, they share their compiled packages with the tests.
 programs  = $(GO) build -buildvcs=false -ldflags '-s -w' $(2) -o $(1)/ ./cmd/...
 
 test: ## the tests of each change: all packages, and each main use with real processes; CACHE=off repeats those whose inputs are unchanged
@@ -187,7 +187,7 @@ lint: lint-libraries lint-scripts ## golangci-lint, buf lint, whether messages a
 	cd proto && $(BUF) lint
 	git archive $(RELEASED):proto | (cd proto && $(BUF) breaking --against '-#format=tar')
 
-# PYTHON_TOOLS=folder uses mypy and ruff of the same versions from there, instead of conda-forge's.
+# PYTHON_TOOLS=directory uses mypy and ruff of the same versions from there, instead of conda-forge's.
 PYTHON_TOOLS ?= bin/python-tools/bin
 
 bin/python-tools/bin:
@@ -212,7 +212,7 @@ lint-scripts: recipes/node/node_modules | $(SHELLCHECK) bin/actionlint/bin/actio
 	.ci/lint-scripts $(SHELLCHECK)
 	bin/actionlint/bin/actionlint -shellcheck $(SHELLCHECK)
 
-# SITE_TOOLS=folder uses another installation of the same versions: bin/mkdocs and node_modules/iframe-worker.
+# SITE_TOOLS=directory uses another installation of the same versions: bin/mkdocs and node_modules/iframe-worker.
 SITE_TOOLS ?= bin/site-tools
 
 bin/site-tools/bin/mkdocs:
@@ -285,7 +285,7 @@ overload: ## ten times what a member can do, and appliers that stall for 30 s: w
 	$(GO) run ./e2e/bench -overload -check
 	$(GO) run ./e2e/bench -overload -check -members 3
 
-# Where things go. DESTDIR is a folder to put all of it into, for packages.
+# Where things go. DESTDIR is a directory to put all of it into, for packages.
 DESTDIR ?=
 PREFIX  ?= /usr/local
 # polkit reads rules below /usr/local only since version 124.
@@ -296,7 +296,7 @@ NATIVE  := $(BIN)
 
 to      := $(DESTDIR)$(PREFIX)
 systemd := $(to)/lib/systemd
-# The programs' folder is named in the units.
+# The programs' directory is named in the units.
 place = install -d $(dir $(2)) && sed 's|/usr/bin/|$(PREFIX)/bin/|; s|/usr/lib/locksmith/|$(PREFIX)/lib/locksmith/|; s|/usr/lib/coordd/|$(PREFIX)/lib/coordd/|' $(1) > $(2) && chmod 644 $(2)
 # What an operator has changed is not written over.
 keep  = test -e $(2) || install -D -m $(3) $(1) $(2)

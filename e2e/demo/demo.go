@@ -47,9 +47,12 @@ type demo struct {
 func (d *demo) run(t *experiment.T) []claim {
 	d.store = must.Get(cluster.Start(t, cluster.Spec{Program: "bin/coordd", Size: memberCount, Dir: d.dir, Plain: true}))
 	defer d.store.Kill()
-	d.line(color.Reset, "cluster", "%d members of coordd serve", memberCount)
+	d.line(color.Reset, "cluster", "%d members of coordd are running", memberCount)
 	d.client = must.Get(slots.NewClient(slots.ClientConfig{Endpoints: d.store.Endpoints()}))
 	defer d.client.Close()
+	counted := d.countUnderLock(t)
+
+	fmt.Println()
 	d.startSpare(t)
 	group := must.Get(slots.NewGroup(d.client, slots.DefaultPrefix, slots.DefaultGroup))
 	recorder := must.Get(history.Record(t, d.client, ""))
@@ -77,7 +80,8 @@ func (d *demo) run(t *experiment.T) []claim {
 	members := must.Get(d.client.MemberList(t))
 	last := must.Get(d.client.Put(t, "demo/end", ""))
 	events := must.Get(recorder.Until(last.Header.Revision))
-	return append(checkRun(events, d.writes, group.HoldersPrefix(), down), checkCanary(down), rolledOut, checkVoters(members.Members, d.lost.Name, d.spare.Name))
+	claims := append([]claim{counted}, checkRun(events, d.writes, group.HoldersPrefix(), down)...)
+	return append(claims, checkCanary(down), rolledOut, checkVoters(members.Members, d.lost.Name, d.spare.Name))
 }
 
 // spawn runs an experiment as a task of a group.

@@ -80,6 +80,23 @@ func TestCheckRun(t *testing.T) {
 	}
 }
 
+func TestCheckCount(t *testing.T) {
+	for name, test := range map[string]struct {
+		number  int
+		healthy []int
+		frozen  int
+		want    string
+	}{
+		"correct":             {2, []int{0, 0}, exitRefused, ""},
+		"a late write passes": {1, []int{0, 0}, 1, "the frozen worker exited with 1; the file has 1 after 2 writes"},
+		"a holder is refused": {1, []int{0, exitRefused}, exitRefused, "a healthy worker exited with 3; the file has 1 after 2 writes"},
+	} {
+		if got := strings.Join(checkCount(test.number, test.healthy, test.frozen).wrong, "; "); got != test.want {
+			t.Errorf("%s: checkCount reports %q, want %q", name, got, test.want)
+		}
+	}
+}
+
 func TestCheckVoters(t *testing.T) {
 	for members, want := range map[string]string{
 		"n2 n3 n4":    "",

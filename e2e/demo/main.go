@@ -1,11 +1,15 @@
-// Command demo shows the project in about two minutes with real processes: a cluster of three members with a spare
-// machine, and a rollout that reboots six machines, one at a time and the canary first. One does not come back, so the rollout
+// Command demo shows the project in about two minutes with real processes, on a cluster of three members with a spare machine.
+//
+// First, three workers count under a fenced lock. One of them is frozen until it has lost the lock, and its late write is refused.
+//
+// Then a rollout reboots six machines, one at a time and the canary first. One does not come back, so the rollout
 // is stuck until the demo runs the commands that the status suggests. Meanwhile the cluster's leader is killed permanently, and
-// the spare machine gets its vote. At the end the history of the store shows whether everything was correct.
+// the spare machine gets its vote. At the end, the demo checks the file and the history of the store.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -16,11 +20,17 @@ import (
 
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/must"
+	"github.com/coordd/coordd/recipes/fence"
 )
 
 func main() {
 	pause := flag.Bool("pause", false, "wait for Enter while the rollout is stuck")
+	counter := flag.String("worker", "", "run as one of the demo's workers, on this `file`; the arguments are the endpoints")
 	flag.Parse()
+	if *counter != "" {
+		os.Exit(runWorker(flag.Args(), *counter))
+	}
+
 	limit := 8 * time.Minute // only to end a demo that hangs: a busy machine can need more than three minutes
 	if *pause {
 		limit = 24 * time.Hour
@@ -38,6 +48,20 @@ func main() {
 	})
 }
 
+// runWorker returns the exit code of a worker process.
+func runWorker(endpoints []string, path string) int {
+	err := work(context.Background(), endpoints, path)
+	if err == nil {
+		return 0
+	}
+
+	fmt.Fprintln(os.Stderr, err)
+	if errors.Is(err, fence.ErrStale) {
+		return exitRefused
+	}
+	return 1
+}
+
 // line prints an event. On a terminal, who has the color c.
 func (d *demo) line(c color.Attribute, who, format string, args ...any) {
 	fmt.Printf("%6.2fs  %s  %s\n", time.Since(d.start).Seconds(), color.New(c).Sprintf("%-7s", who), fmt.Sprintf(format, args...))
@@ -47,7 +71,7 @@ var alarming = color.New(color.Bold, color.FgRed)
 
 // conclude prints the claims and reports whether all are true.
 func conclude(claims []claim) (good bool) {
-	fmt.Println("\nVerdict, from the store's history:")
+	fmt.Println("\nResults:")
 	good = true
 	for _, c := range claims {
 		result := color.GreenString("ok    ")
