@@ -165,7 +165,7 @@ func (p *Policy) refusesZone(what string, down *usage, zone string) error {
 // holders and to those machines ahead in the queue that could get a slot now. While another
 // machine ahead waits for its zone, machines of other zones pass it.
 //
-// So a machine can wait although slots become free: see "Why does a machine not reboot?" in
+// So a machine can wait although slots become free: see "Look up the reason" in
 // docs/guides/no-reboot.md.
 func (r *Rules) Turn(holders, ahead []Record, want Record, now time.Time) error {
 	return r.Turns(holders, now).turnOf(ahead, &want)
