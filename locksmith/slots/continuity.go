@@ -10,7 +10,9 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
-// afterGap is the time within which each agent reports again, or loses its status.
+// afterGap is the time within which each agent reports again, or loses its status. A machine may be unable to report a failure
+// while the store is unreachable or full, and a restore brings back old reports. An agent whose report of a failure does not fit
+// into the store deletes its status, so that its machine counts as down.
 const afterGap = statusTTL + 10*time.Second
 
 // Continuity returns what the requests of g have shown about outages of the store. It is for the programs of this module.

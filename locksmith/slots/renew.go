@@ -12,7 +12,8 @@ import (
 
 // A FleetLock client has no phases. It repeats its request for as long as something on its machine delays the reboot, and
 // reboots only after a successful one. So the answer to its last request is all that is known about it: after a success it may be
-// down, and while it repeats a refused request it is up.
+// down, and while it repeats a refused request it is up. The circuit breaker therefore counts no failure when the policy frees the
+// slot of a client that was refused within askingFor. A release by steady-state is a good return.
 
 const (
 	// askingFor is how long after a refusal a client is expected to ask again. Zincati does so within six minutes.

@@ -9,6 +9,17 @@
 // Only an operator and the dead-holder policy end such a slot earlier. A slot alone does not let a machine go down: the limits
 // must still leave room right before that step. See [Pipeline.CheckRoom].
 //
+// That matters for a slot that was kept after a failure, because a boot or an operator may have ended the drain since. If the
+// other machines leave no room, a retry depends on the machine:
+//
+//   - It passes its checks and is not drained: it releases the slot and queues again, and the rest of its rollout waits for it.
+//   - It passes its checks and its hooks drained it: it keeps the slot and waits, because the drain may or may not still hold.
+//   - It fails its checks and its hooks drained it: it continues.
+//   - It fails its checks and is not drained: it keeps the slot and waits.
+//
+// A restart during an update uses the update's slot. If it is not over when the update needs its reboot, the machine takes
+// another slot for the reboot.
+//
 // The agent takes one step at a time, because it must go on after a boot. Commands take several in one call: see command.go.
 package pipeline
 

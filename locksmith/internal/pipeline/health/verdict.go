@@ -12,6 +12,9 @@ import (
 // Verdict says how broken a machine is. Any failed check makes others wait for the machine. But a check can be wrong, so the
 // machine may be the last one that serves. It goes down only beside unhealthy machines whose verdict is not higher than its own.
 // The order is total, so no two machines wait for each other.
+//
+// Only the checks of units, ports, pages and programs can find a service down. boot_complete and system_running cannot. Neither
+// can a check that does not run, because a program is missing, a name or certificate is wrong, or systemd does not answer.
 type Verdict int
 
 // The verdicts. Between Suspect and Down, each check that finds a service down adds one.
