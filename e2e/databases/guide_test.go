@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,7 +20,7 @@ import (
 	"github.com/coordd/coordd/recipes/fence/fencefile"
 )
 
-// pgxProgram surrounds the guide's snippet for pgx.
+// pgxProgram surrounds the snippet for pgx.
 const pgxProgram = `package main
 
 import (
@@ -49,7 +50,7 @@ func main() {
 }
 `
 
-// nodeProgram surrounds the guide's snippets for Node.
+// nodeProgram surrounds the snippets for Node.
 const nodeProgram = `import { Client, fenceTransaction } from "coordd";
 import newKnex from "knex";
 import pg from "pg";
@@ -65,7 +66,7 @@ try {
 await knex.destroy();
 `
 
-// djangoProgram sends one request to the guide's view, in a project that has ATOMIC_REQUESTS.
+// djangoProgram sends one request to the example's view, in a project that has ATOMIC_REQUESTS.
 const djangoProgram = `import os
 
 import coordd
@@ -92,7 +93,7 @@ urlpatterns = [path("", bill)]
 assert Client().post("/").status_code == 200
 `
 
-// sqlalchemyProgram surrounds the guide's snippet for SQLAlchemy.
+// sqlalchemyProgram surrounds the snippet for SQLAlchemy.
 const sqlalchemyProgram = `import coordd
 from sqlalchemy import Column, Integer, Text, create_engine
 from sqlalchemy.orm import Session, declarative_base
@@ -106,7 +107,7 @@ class Invoice(declarative_base()):
 
 %s`
 
-// asyncioProgram surrounds the guide's snippet for asyncio, whose lines it needs indented by eight spaces.
+// asyncioProgram surrounds the snippet for asyncio, whose lines it needs indented by eight spaces.
 const asyncioProgram = `import asyncio
 import coordd
 import psycopg
@@ -123,14 +124,22 @@ const nodeIdlesOut = `await Promise.all([
 	db.query("SET idle_in_transaction_session_timeout = 1"),
 ]);`
 
-// TestSnippetsOfTheGuide runs each snippet as the rightful holder, then with the likeliest mistake, and then against the mark
-// of a later holder.
+// TestSnippetsOfTheGuide runs each snippet of the guide and of recipes/examples/drivers as the rightful holder, then with the
+// likeliest mistake, and then against the mark of a later holder.
 func TestSnippetsOfTheGuide(t *testing.T) {
 	db, dir := withRoutine(t, openPostgres(t)), installLibraries(t)
 	db.exec(t, "CREATE TABLE invoices (id serial, customer text)")
 	credentials := "COORDD_CREDENTIALS=" + harness.StartProtected(t, 1).NewCredentials(t, "billing", "--lock-prefix", "billing")
 	snippet := func(beginning string) string {
 		return strings.ReplaceAll(doccode.Find(t, "fencing", beginning), "shop", db.name)
+	}
+	drivers := doccode.Blocks(string(harness.ReadFile(t, filepath.Join(testenv.Root(t), "recipes/examples/drivers/README.md"))))
+	driver := func(beginning string) string {
+		i := slices.IndexFunc(drivers, func(b doccode.Block) bool { return b.Begins(beginning) })
+		if i < 0 {
+			t.Fatalf("no example for a driver begins with %q", beginning)
+		}
+		return drivers[i].Code
 	}
 	wantFailure := func(command, message string) {
 		t.Helper()
@@ -144,14 +153,14 @@ func TestSnippetsOfTheGuide(t *testing.T) {
 		"bill.sql":       snippet("BEGIN;"),
 		"autocommit.sql": strings.TrimPrefix(snippet("BEGIN;"), "BEGIN;"),
 		"bill.py":        "import coordd, psycopg\nclient = coordd.Client()\n" + snippet("with psycopg"),
-		"view.py":        fmt.Sprintf(djangoProgram, snippet(exemption)),
-		"nested.py":      fmt.Sprintf(djangoProgram, strings.TrimPrefix(snippet(exemption), exemption)),
-		"orm.py":         fmt.Sprintf(sqlalchemyProgram, snippet(`with client.lock("billing") as hold, Session`)),
-		"async.py":       fmt.Sprintf(asyncioProgram, strings.ReplaceAll(snippet("async with"), "\n", "\n        ")),
+		"view.py":        fmt.Sprintf(djangoProgram, driver(exemption)),
+		"nested.py":      fmt.Sprintf(djangoProgram, strings.TrimPrefix(driver(exemption), exemption)),
+		"orm.py":         fmt.Sprintf(sqlalchemyProgram, driver(`with client.lock("billing") as hold, Session`)),
+		"async.py":       fmt.Sprintf(asyncioProgram, strings.ReplaceAll(driver("async with"), "\n", "\n        ")),
 		"knex.mjs":       fmt.Sprintf(nodeProgram, snippet("await client.lock")),
-		"bill.mjs":       fmt.Sprintf(nodeProgram, snippet("pool.on")),
-		"idle.mjs":       fmt.Sprintf(nodeProgram, strings.Replace(snippet("pool.on"), `await db.query("COMMIT")`, nodeIdlesOut+`await db.query("COMMIT")`, 1)),
-		"bill.go":        fmt.Sprintf(pgxProgram, snippet("err := pgx.BeginFunc")),
+		"bill.mjs":       fmt.Sprintf(nodeProgram, driver("pool.on")),
+		"idle.mjs":       fmt.Sprintf(nodeProgram, strings.Replace(driver("pool.on"), `await db.query("COMMIT")`, nodeIdlesOut+`await db.query("COMMIT")`, 1)),
+		"bill.go":        fmt.Sprintf(pgxProgram, driver("err := pgx.BeginFunc")),
 	} {
 		harness.WriteFile(t, filepath.Join(dir, file), []byte(code))
 	}

@@ -3,6 +3,9 @@
 //
 // account.go has the fencing, and http.go and grpc.go put authentication in front of it. The service has no TLS, so run
 // it behind a proxy that does. docs/guides/fence-a-service.md shows how to create its tables and try it.
+//
+// For MySQL or MariaDB, add -driver mysql, and set ACCOUNT_DATABASE to USER:PASSWORD@tcp(HOST)/bank?wait_timeout=5.
+// A pool can keep that timeout if it serves only fenced transactions, and checks each connection before it reuses it.
 package main
 
 import (
