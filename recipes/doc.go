@@ -68,6 +68,29 @@
 // No local check can prove that a write arrives in time: the process can pause for any time between the check and the
 // write. Let the resource compare tokens, or put [Hold.Guard] into the transaction that writes.
 //
+// # While a member is degraded
+//
+// A session whose client has all endpoints outlasts one member that is frozen or waits for its disk, but calls take longer.
+// A request is sent again after at most half a second, to another member. [Hedge] does the same for your own requests. In a
+// busy session, some calls take a third of the TTL longer. A waiter watches at two members, so that it still notices a release.
+//
+// Make the client with [Connect] or connection.Open. It leaves a silent member after one short pause, unless its only endpoint
+// is a load balancer. A client from clientv3.New keeps running into that member, and can need two minutes to reconnect after an outage.
+//
+// For an error of your own request, package proto/storeerr says whether a retry can help, and whether the write may have been applied.
+//
+// # In a full store
+//
+// A full store, or a tenant's quota, refuses to begin work, and lets work end:
+//
+//   - A new lock, candidate, item or run is refused, sometimes only when its turn comes. [Election.RunForever] and [Share] wait for space.
+//   - A release, [Session.Break], [Delivery.Ack] and the record of a run still work.
+//   - [Queue.Claim], giving an item back, [Latch.CountDown], [Barrier.Hold] and lowering a limit work while coordd's reserve lasts.
+//     etcd has no reserve.
+//
+// Once the reserve is used up, an item stays at its position, or stays claimed instead of going to QueueOptions.FailedTo.
+// The queue continues when you free space.
+//
 // # Origins
 //
 // Burrows, "The Chubby lock service for loosely-coupled distributed systems" (OSDI 2006, §2.4), describes the lock

@@ -145,7 +145,7 @@ func (s *Session) AskToRelease(ctx context.Context, p Place, reason string) erro
 // does not. For a Delayed place, it ends the lock delay. It tries until a healthy member answers or ctx ends.
 //
 // A running holder learns who did it and why, if that can be written. Its Hold.Context ends as soon as it hears of this.
-// Until then, only resources that compare tokens refuse its writes.
+// While a member is degraded, that can take up to about 20 seconds. Until then, only resources that compare tokens refuse its writes.
 //
 // The error is ErrKeyDeleted if the place is gone or its key now belongs to another attempt. After any other error, read
 // the places again.

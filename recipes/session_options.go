@@ -40,6 +40,9 @@ type SessionOptions struct {
 	// none. The session, and with it each hold's context, ends this long before the store can grant what it holds to
 	// another one. The price is a session that survives only shorter outages and renews more often. Raise the TTL by
 	// the same time to make up for that; then a crashed holder keeps its lock longer.
+	//
+	// With a TTL of 10 s and no grace period, work has 0.1 s to stop, and survives an outage of 6 s. With a grace period
+	// of 3 s, it survives 4 s. With a TTL of 15 s and a grace period of 5 s, it survives 6 s.
 	GracePeriod time.Duration
 	// Identity names the session's owner to anyone who lists holders and waiters, at most MaxIdentityBytes; by default
 	// "<host>/<pid>".

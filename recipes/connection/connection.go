@@ -63,7 +63,11 @@ func Configure(endpoints []string, id Identity) (clientv3.Config, error) {
 // New returns a client for a configuration from [Configure]. With a password it logs in at once, within
 // config.DialTimeout. Otherwise it connects on first use. The caller closes the client.
 //
-// A [grpc.WithDefaultServiceConfig] in config.DialOptions replaces the way in which the client chooses a member.
+// A [grpc.WithDefaultServiceConfig] in config.DialOptions replaces the way in which the client chooses a member. Name a load
+// balancing policy in it, or gRPC uses only one endpoint. By default, streams such as those of watches go to all
+// members in turn.
+//
+// If the client cannot connect, [Diagnose] says why.
 func New(config clientv3.Config) (*clientv3.Client, error) {
 	delays := backoff.DefaultConfig
 	delays.MaxDelay = maxReconnectDelay
