@@ -80,6 +80,23 @@ environment (COORDD_LISTEN_CLIENT_URLS or ETCD_LISTEN_CLIENT_URLS for
 precedence over the environment, and the environment over the file. If a flag
 occurs more than once, the last one counts; only --join adds up.
 
+--join lists three machines, and a new cluster starts when all of them run.
+Others can join at any time without being listed. A DNS name stands for all its
+addresses, which your own certificates must then contain. A machine uses the
+listed address that is its own, or else the one from which it reaches the list.
+It waits for a late VPN or DNS, and follows when its address changes. Flags such
+as --listen-peer-urls override its choice.
+
+With --join, a machine needs a secret, certificates that both ports require, or
+--allow-open to start a new cluster on the network, even from a backup. So does
+a member that has so far run alone or on loopback. A machine that restarts in an
+open cluster, or joins one, only logs a warning.
+
+An observer with --observe copies from one of those URLs, if possible not from
+the leader. If none answers, it tries the members that its copy names. It opens
+no peer port unless you set --listen-peer-urls, which lets other observers
+follow it.
+
 Exit codes:
   0  it was told to end, by SIGTERM or SIGINT
   1  it could not start, or it failed; the last line of its log says why`,

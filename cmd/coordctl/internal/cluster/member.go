@@ -31,7 +31,8 @@ var memberCommand = cli.Command{
 		{
 			Use:   "remove <memberID>",
 			Short: "Remove a member permanently",
-			Long: `Remove a member permanently. Its server stops. To use the machine again, delete its data directory and add it as a new member.
+			Long: `Remove a member permanently. Its server exits with 1, and its last message explains how to use the machine again.
+A server that reaches no other member keeps running, but serves no clients.
 
 If the machine was started with --join, it becomes an observer. It gets no vote until 'coordctl member keep --allow NAME'.`,
 			Example: `  coordctl member remove 8e9e05c52164694d`,
@@ -45,7 +46,7 @@ If the machine was started with --join, it becomes an observer. It gets no vote 
 		}, {
 			Use:     "promote <memberID>",
 			Short:   "Turn a learner into a voting member",
-			Long:    "Turn a learner into a voting member. The cluster refuses until the learner has caught up with the leader.",
+			Long:    "Turn a learner into a voting member. The cluster refuses until the learner has nine tenths of the leader's log.",
 			Example: `  coordctl member promote 8e9e05c52164694d`,
 			Needs:   cli.NeedsRoot,
 			Args:    oneMember,
@@ -202,7 +203,10 @@ func memberAddCommand(f *pflag.FlagSet) cli.Command {
 from the environment; each is also a flag.
 
 Use --learner to add a member safely. A learner receives all data but does not vote until you promote it, so the cluster
-keeps its majority even if the new server does not start.`,
+keeps its majority even if the new server does not start. Until then, it serves only serializable reads, its status and snapshots.
+A cluster has one learner at a time, unless you raise --max-learners of coordd.
+
+Without --learner, the new member counts towards the majority before it runs. Start it before you add another one.`,
 		Example: `  coordctl member add n4 --peer-urls=https://10.0.0.4:2380 --learner
   coordctl member add n4 --peer-urls=https://10.0.0.4:2380`,
 		Needs: cli.NeedsRoot,

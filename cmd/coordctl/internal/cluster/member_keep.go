@@ -31,7 +31,11 @@ func memberKeepCommand(f *pflag.FlagSet) cli.Command {
 		Long: `Set how many members vote, and let the cluster replace lost ones. Without flags, show the setting.
 
 This is the autopilot. If a voter is unreachable for longer than --wait, a machine that was started with --join gets its vote.
-A machine that holds a reboot slot keeps its vote. 'coordctl member plan' shows the next step.`,
+A machine that holds a reboot slot keeps its vote, but hands over the leadership. 'coordctl member plan' shows the next step.
+An observer is passed over if the voters cannot reach its peer port, or if its quota or its disk has no room for the store.
+
+A bar follows the machine's name, so it survives a reinstall and ends with a rename. If several machines have that name, the bar
+follows the ID instead, and ends with a reinstall.`,
 		Example: `  coordctl member keep --voters 3 --wait 30m
   coordctl member keep --pause
   coordctl member keep --bar n4      # another machine gets its vote; 'member retire' waits for that
