@@ -1,5 +1,10 @@
 # Creates the Secrets coordd-server, coordd-peer and coordd-client, unless they exist, and checks them. Pods wait for them.
 # coordd-client is the user root. Applications get Secrets of their own: see docs/guides/kubernetes.md.
+#
+# To use your own certificates, create those Secrets first, with the names in --hosts and --peer-hosts below. This Deployment's
+# log says if they do not fit together. coordd-client needs the common name root before you enable user authentication, because
+# kubectl exec and the backup use it. To issue credentials for applications with your own CA, store it as the Secret coordd-ca.
+#
 # It is no Job: the image of a Job cannot be changed, and kubectl delete fails for one that has removed itself.
 apiVersion: v1
 kind: ServiceAccount

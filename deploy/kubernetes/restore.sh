@@ -1,6 +1,7 @@
 #!/bin/sh
 # Replaces the data of all members with a backup. It deletes nothing until a trial restore with the same
-# arguments has succeeded. If it is interrupted, its last line says how to go on. See docs/guides/kubernetes.md.
+# arguments has succeeded. If it is interrupted, its last line says how to continue. See docs/guides/kubernetes.md.
+# To shut out the clients, it needs the members' client port to be 2379, and their command and args as in members.yaml.
 set -eu
 manifests=$(dirname "$0")
 
