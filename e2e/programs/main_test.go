@@ -1,7 +1,7 @@
 //go:build long
 
 // Package programs follows docs/guides/programs.md with the real programs. It takes their configurations and its commands from the
-// manual as they are printed. For their addresses and paths, it has a network and an /etc of its own.
+// manual as they are printed, and HAProxy's from deploy/examples. For their addresses and paths, it has a network and an /etc of its own.
 package programs
 
 import (

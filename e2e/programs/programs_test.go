@@ -84,7 +84,8 @@ func startMembers(s *site) (members []*service) {
 func startHAProxy(s *site) *service {
 	// The section must override these defaults of Debian's file. The timeouts are shorter, so that they would end a watch.
 	const defaults = "global\n maxconn 1000\ndefaults\n mode http\n option httplog\n timeout client 1s\n timeout server 1s\n"
-	harness.WriteFile(s.t, s.dir+"/haproxy.cfg", []byte(defaults+doccode.Find(s.t, "programs", "listen coordd")))
+	section := harness.ReadFile(s.t, "../../deploy/examples/haproxy.cfg")
+	harness.WriteFile(s.t, s.dir+"/haproxy.cfg", []byte(defaults+string(section)))
 	balancer := s.startService("haproxy", "haproxy -db -f haproxy.cfg")
 	check := doccode.Find(s.t, "programs", "$ coordctl secret ca")
 	steps := doccode.Steps(check)

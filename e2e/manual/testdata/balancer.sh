@@ -5,6 +5,8 @@ export no_proxy='*'
 coordctl secret new /etc/coordd/secret
 coordd --secret-file /etc/coordd/secret --client-names coordd.example.com
 await 'coordctl credentials new first --role lock-viewer'
-example programs '$ coordctl credentials new'
+coordctl credentials new shop --prefix /shop/ --client-urls https://coordd.example.com:2379 >shop.log 2>&1
+has "For names below /shop/, this user's 'coordctl run --lock' and 'etcdctl lock' wait for each other." <shop.log
+has 'Wrote the credentials of shop to the directory shop, for https://coordd.example.com:2379' <shop.log
 example programs '$ coordctl secret ca'
 coordctl --credentials shop put /shop/open yes
