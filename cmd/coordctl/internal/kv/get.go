@@ -96,6 +96,11 @@ func getCommand(f *pflag.FlagSet) cli.Command {
 	return cli.Command{
 		Use:   "get <key> [range_end]",
 		Short: "Print keys and their values",
+		Long: `Print keys and their values, in byte order. The store cannot search by suffix, pattern or value, so read a prefix and
+filter it yourself. A large read may need a longer --command-timeout.
+
+To read page by page, give a range and --limit. Start the next page at the last key, and skip that key. The range from
+/app/ to /app0 has all keys with the prefix /app/.`,
 		Example: `  coordctl get greeting
   coordctl get --prefix /services/ --keys-only
   coordctl get a f                          # the keys from a up to, but not including, f

@@ -23,6 +23,10 @@ func leaseCommand() cli.Command {
 	return cli.Command{
 		Use:   "lease",
 		Short: "Manage leases, which delete their keys when they expire",
+		Long: `Manage leases, which delete their keys when they expire. Watchers see that as an ordinary DELETE.
+
+Many keys can share a lease, but a key has at most one. To change the TTL of a key, attach it to a new lease.
+The store raises a TTL that is below its minimum. Leases survive restarts and elections, which can delay an expiry by up to one TTL.`,
 		Example: `  coordctl lease grant 60
   coordctl put --lease 694d7c1cbd2c8a0a /services/web/1 10.0.0.7:8080
   coordctl lease keep-alive 694d7c1cbd2c8a0a`,

@@ -6,7 +6,9 @@ example keys 'coordctl put /app/color'
 example keys 'coordctl get /app/ --prefix'
 example keys 'coordctl del'
 example keys 'printf'
-example keys 'coordctl history'
+coordctl history /app/color >history.log
+has '  app  4 bytes' <history.log
+has '  + blue' <history.log
 example keys 'lease='
 example keys 'coordctl watch' 1h=$begin &
 await 'grep -A2 -x DELETE "$OUTPUTS"/keys.sh-* | wc -l | grep -x 3'

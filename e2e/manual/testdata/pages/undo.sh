@@ -1,4 +1,4 @@
-says undo '--prefix /settings/'
+says keys '--prefix /settings/'
 as_root credentials new deploy --prefix /settings/ # the history shows this name
 export COORDD_CREDENTIALS=$PWD/deploy
 revision=$(coordctl put /settings/port 80 -w json | jq .header.revision)
