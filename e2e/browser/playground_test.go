@@ -61,7 +61,6 @@ func TestPlaygroundLeader(t *testing.T) {
 	p.sees("1 of 3 members is missing")
 	p.await(`document.querySelector("#state.warn") && /^[\d,]+ behind$/.test(document.querySelector(".node.stopped .index").textContent)`)
 	checkConsoleLink(p)
-	p.saveForReadme()
 	replayElection(p, killed)
 
 	const goTo = `{

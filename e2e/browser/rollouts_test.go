@@ -93,8 +93,12 @@ func testRollouts(t *testing.T, member string, store *clientv3.Client) {
 	g.flush()
 	p := open(t, member, "#/rollouts/app")
 	p.sees("This group has had no rollout.")
-	p.startRollout(markup, "Reboot 6 machines?")
-	p.sees("Reboot: " + markup)
+	reason := markup
+	if *screenshot != "" {
+		reason = "kernel 6.12"
+	}
+	p.startRollout(reason, "Reboot 6 machines?")
+	p.sees("Reboot: " + reason)
 
 	g.backdate(now.Add(-30 * time.Minute))
 	g.reboot(0, now.Add(-29*time.Minute), 4, "done", "")
@@ -108,6 +112,7 @@ func testRollouts(t *testing.T, member string, store *clientv3.Client) {
 	const bars = `[...document.querySelectorAll("tr[data-key]")].map((row) => [...row.querySelectorAll("rect")].map((r) => r.classList).join(" ")).join() === $1`
 	p.await(bars, "waiting draining down checking,waiting draining down stuck,waiting draining failed,waiting draining down checking,waiting expected,waiting expected")
 	p.photograph("rollout-6")
+	p.saveForManual()
 
 	p.pressIn("app-4", "Hold…")
 	p.fill("for", "7d")

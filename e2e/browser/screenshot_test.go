@@ -9,7 +9,7 @@ import (
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
-var screenshot = flag.String("screenshot", "", "let TestOverview write docs/images/console.png, or TestPlaygroundLeader docs/images/playground.png, to this file")
+var screenshot = flag.String("screenshot", "", "let TestOverview write docs/images/console.png, or TestConsole docs/images/rollout.png, to this file")
 
 // saveForManual saves what a wide screen shows, if -screenshot asks for that.
 func (p *page) saveForManual() {
@@ -20,24 +20,6 @@ func (p *page) saveForManual() {
 	p.look(lightView)
 	p.await(`!document.querySelector("#notice p")`)
 	p.do(chromedp.EmulateViewport(lightView.width, eval[int64](p, `document.documentElement.scrollHeight`)))
-	p.saveScreen()
-}
-
-// saveForReadme saves the top of the page, if -screenshot asks for that.
-func (p *page) saveForReadme() {
-	p.Helper()
-	if *screenshot == "" {
-		return
-	}
-
-	top := lightView
-	top.height = 720
-	p.look(top)
-	p.saveScreen()
-}
-
-func (p *page) saveScreen() {
-	p.Helper()
 	picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
 	testenv.Must(p, err)
 	testenv.Must(p, os.WriteFile(*screenshot, picture, 0o644))

@@ -22,9 +22,13 @@ import (
 func main() {
 	ctx := context.Background()
 	if os.Args[1] == "README" {
+		client, connectErr := recipes.Connect(ctx, "")
+		if connectErr != nil {
+			log.Fatal(connectErr)
+		}
 GO
-text README 'client, err :=' >>main.go
-echo '} else {' >>main.go
+text README 'err := recipes.WithLock' >>main.go
+echo 'if err != nil { log.Fatal(err) }} else {' >>main.go
 text clients 'client, err :=' >>main.go
 echo '}}' >>main.go
 go build -ldflags '-s -w'
