@@ -1,6 +1,6 @@
 # A target needs only Go and make, unless it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients libraries nfpm modules released play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference released-links prove-locks faults soak bench bench-programs pgo bench-growth bench-headline bench-locks bench-pauses bench-sessions bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
+.PHONY: help build peers disks clients libraries nfpm modules released play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference released-links prove-locks faults soak bench bench-programs pgo bench-growth bench-headline bench-manual bench-locks bench-pauses bench-sessions bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -266,8 +266,13 @@ pgo: build ## the profile by which the compiler makes coordd faster: cmd/coordd/
 bench-growth: build peers ## what operations cost as keys, waiters, history and users become more: bin/growth.html
 	$(GO) run ./e2e/bench -growth -json bin/growth.json -html bin/growth.html
 
-bench-headline: build peers ## WithLock on coordd and etcd's Mutex on etcd, with three members, TLS and users: the figures of the README; about 5 minutes
+bench-headline: build peers ## WithLock on coordd and etcd's Mutex on etcd, with three members, TLS and users; about 5 minutes
 	$(GO) run ./e2e/bench -run '^headline' -duration 3s -pairs 5
+
+bench-manual: bench-programs ## the figures and the chart of docs/explanation/performance.md; about 10 minutes (needs root)
+	$(GO) run ./e2e/bench -duration 3s -pairs 3 -chart docs/images/performance.svg \
+		-run '^(headline: (64|a lone|handovers, 16)|recipes: Go, (election, 64|queue, 1 |barrier, 1 )|lock: (Python|Node|command), alone|production: (put|get)|memory: production|failover: no writes)'
+	$(GO) run ./e2e/bench -pauses -pairs 3 -run '^pause: (Go in both layouts|Python|Node), (a follower|the leader) loses'
 
 bench-locks: build peers ## locks on coordd and on etcd, side by side, against what is claimed of them; about 7 minutes
 	$(GO) run ./e2e/bench -locks -duration 5s
