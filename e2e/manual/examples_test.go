@@ -25,75 +25,67 @@ type example struct {
 // elsewhere names the tests of the examples that need booted machines, a release or other servers. A key is the page, and the
 // heading or the language.
 var elsewhere = map[string]string{
-	"ansible":         "e2e/machines TestAnsibleSetup",
-	"clients js":      "e2e/languages TestLibraries",
-	"clients python":  "e2e/languages TestLibraries",
-	"install Compile": "e2e/operations TestInstall",
-	"migration yaml":  "e2e/migration TestKured",
-
-	"fence-a-service":                  "e2e/databases TestServiceGuide",
-	"fencing A row in an SQL database": "e2e/databases TestSQLOfTheManual",
-	"fencing A key in Redis":           "e2e/databases TestRedisScriptOfTheManual",
-	"fencing After a restore":          "e2e/databases TestRestoreKeepsFormerHoldersOut",
-
-	"fencing Install the routine":                                "e2e/databases TestSnippetsOfTheGuide",
-	"fencing Fence a transaction in Python or Node":              "e2e/databases TestSnippetsOfTheGuide",
-	"fencing Fence a transaction in plain SQL":                   "e2e/databases TestSnippetsOfTheGuide",
-	"fencing Limit how long a frozen holder blocks the next one": "e2e/databases TestTimeoutsOfTheGuide",
-
-	"jobs With cron":                                       "e2e/machines TestSecondDayOfACronJob",
-	"jobs With a systemd timer":                            "e2e/machines TestSecondDayOfTheGuidesTimers",
-	"jobs Stop an application for the job":                 "e2e/machines TestSecondDayOfTheGuidesTimers",
-	"jobs Run it only where an elected service leads":      "e2e/machines TestSecondDayOfTheGuidesTimers",
-	"jobs What happens if the job fails, or its host dies": "e2e/machines TestSecondDayOfTheGuidesTimers",
-	"service-units Timers":                                 "e2e/machines TestServiceAndTimerRunOnce",
-
-	"first-service":                               "e2e/machines TestServiceAndTimerRunOnce",
-	"floating-address Set it up":                  "e2e/machines TestFloatingAddress",
-	"floating-address See that it works":          "e2e/machines TestFloatingAddress",
-	"floating-address Undo it":                    "e2e/machines TestFloatingAddress",
-	"services Stop it on all machines":            "e2e/machines TestServiceWithParts",
-	"services Shut down all machines":             "e2e/machines TestSecondDayOfAnOutage",
-	"services Start other units with the service": "e2e/machines TestSecondDayOfAnOutage",
-	"services Serve without a quorum":             "e2e/machines TestSecondDayOfAnOutage",
-	"services Move it":                            "e2e/machines TestServiceAndTimerRunOnce",
-	"services Set it up":                          "e2e/machines TestServiceAndTimerRunOnce",
-	"services Undo it":                            "e2e/machines TestServiceAndTimerRunOnce",
-	"services Add a health check":                 "e2e/machines TestServiceAndTimerRunOnce",
-
 	"agent yaml":                            "e2e/machines TestExamplesInTheSandbox",
+	"ansible":                               "e2e/machines TestAnsibleSetup",
+	"clients js":                            "e2e/languages TestLibraries",
+	"clients python":                        "e2e/languages TestLibraries",
 	"drain-nodes yaml":                      "e2e/machines TestKubernetes",
+	"fence-a-service":                       "e2e/databases TestServiceGuide",
 	"first-reboots":                         "e2e/machines TestGuide",
+	"jobs With a systemd timer":             "e2e/machines TestSecondDayOfTheGuidesTimers",
+	"jobs With cron":                        "e2e/machines TestSecondDayOfACronJob",
+	"kubernetes":                            "e2e/kubernetes TestKubernetes",
+	"lost-site":                             "e2e/machines TestSecondDayOfALostSite",
+	"monitoring yaml":                       "e2e/programs TestPrograms",
 	"notifications yaml":                    "locksmith/config TestDocsExamples",
 	"quorum yaml":                           "locksmith/config TestDocsExamples",
 	"reboot-rules yaml":                     "locksmith/config TestDocsExamples",
 	"reboots yaml":                          "locksmith/config TestDocsExamples",
 	"restarts Restart it from each machine": "e2e/machines TestAnsibleRestarts",
+	"restore Restore the cluster":           "e2e/machines TestWorstNight",
 	"rollouts-and-updates Units to ignore":  "locksmith/config TestDocsExamples",
-	"updates If an update fails":            "e2e/machines TestPatchNight",
-	"updates Set up the machines":           "e2e/machines TestPatchNight",
-	"updates Update the group":              "e2e/machines TestPatchNight",
+	"service-units Timers":                  "e2e/machines TestServiceAndTimerRunOnce",
+	"switching yaml":                        "e2e/migration TestKured",
 
-	"updates Repeat the night":                 "e2e/machines TestSecondDayOfANightThatFails",
-	"updates Go back to the last good version": "e2e/machines TestSecondDayOfANightThatFails",
-	"updates Install only security updates":    "e2e/machines TestSecondDayOfSecurityUpdates",
+	"fencing A key in Redis":                                     "e2e/databases TestRedisScriptOfTheManual",
+	"fencing A row in an SQL database":                           "e2e/databases TestSQLOfTheManual",
+	"fencing After a restore":                                    "e2e/databases TestRestoreKeepsFormerHoldersOut",
+	"fencing Fence a transaction in Python or Node":              "e2e/databases TestSnippetsOfTheGuide",
+	"fencing Fence a transaction in plain SQL":                   "e2e/databases TestSnippetsOfTheGuide",
+	"fencing Install the routine":                                "e2e/databases TestSnippetsOfTheGuide",
+	"fencing Limit how long a frozen holder blocks the next one": "e2e/databases TestTimeoutsOfTheGuide",
 
-	"monitoring yaml":              "e2e/programs TestPrograms",
+	"floating-address See that it works": "e2e/machines TestFloatingAddress",
+	"floating-address Set it up":         "e2e/machines TestFloatingAddress",
+	"floating-address Undo it":           "e2e/machines TestFloatingAddress",
+
+	"install Compile":                           "e2e/operations TestInstall",
+	"install Install a package":                 "e2e/release TestRelease",
+	"install Run a cluster with Docker Compose": "e2e/kubernetes TestCompose",
+	"install Run the container image":           "e2e/release TestRelease",
+	"install Unpack an archive":                 "e2e/release TestRelease",
+
 	"programs Change the secret":   "e2e/programs TestPrograms",
 	"programs Go, Python and Node": "e2e/programs TestPrograms",
-	"balancer ini":                 "e2e/programs TestPrograms",
-	"balancer haproxy":             "e2e/programs TestPrograms",
 	"programs Patroni":             "e2e/programs TestPrograms",
+	"programs ini":                 "e2e/programs TestPrograms",
 	"programs kube-apiserver":      "e2e/programs TestPrograms",
 
-	"install Run a cluster with Docker Compose": "e2e/kubernetes TestCompose",
-	"install Install a package":                 "e2e/release TestRelease",
-	"install Unpack an archive":                 "e2e/release TestRelease",
-	"install Run the container image":           "e2e/release TestRelease",
-	"kubernetes":                                "e2e/kubernetes TestKubernetes",
-	"lost-site":                                 "e2e/machines TestSecondDayOfALostSite",
-	"maintenance text":                          "e2e/disks TestAnotherProgramFillsVolumes",
-	"restore Restore the cluster":               "e2e/machines TestWorstNight",
+	"services Add a health check":                 "e2e/machines TestServiceAndTimerRunOnce",
+	"services Move it":                            "e2e/machines TestServiceAndTimerRunOnce",
+	"services Serve without a quorum":             "e2e/machines TestSecondDayOfAnOutage",
+	"services Set it up":                          "e2e/machines TestServiceAndTimerRunOnce",
+	"services Shut down all machines":             "e2e/machines TestSecondDayOfAnOutage",
+	"services Start other units with the service": "e2e/machines TestSecondDayOfAnOutage",
+	"services Stop it on all machines":            "e2e/machines TestServiceWithParts",
+	"services Undo it":                            "e2e/machines TestServiceAndTimerRunOnce",
+
+	"updates Go back to the last good version": "e2e/machines TestSecondDayOfANightThatFails",
+	"updates If an update fails":               "e2e/machines TestPatchNight",
+	"updates Install only security updates":    "e2e/machines TestSecondDayOfSecurityUpdates",
+	"updates Repeat the night":                 "e2e/machines TestSecondDayOfANightThatFails",
+	"updates Set up the machines":              "e2e/machines TestPatchNight",
+	"updates Update the group":                 "e2e/machines TestPatchNight",
 }
 
 func TestEachExampleRunsOrIsASketch(t *testing.T) {
@@ -129,11 +121,11 @@ func TestOutputIsShownInConsoleBlocks(t *testing.T) {
 
 func TestNamedTestsExist(t *testing.T) {
 	var names []string
-	for _, m := range regexp.MustCompile("`(\\S+ Test\\w+)`").FindAllSubmatch(harness.ReadFile(t, "../../docs/explanation/guarantees.md"), -1) {
+	for _, m := range regexp.MustCompile("`(\\S+ Test\\w+)`").FindAllSubmatch(harness.ReadFile(t, "../../docs/contributing/testing.md"), -1) {
 		names = append(names, string(m[1]))
 	}
 	if len(names) == 0 {
-		t.Error("docs/explanation/guarantees.md names no test")
+		t.Error("docs/contributing/testing.md names no test")
 	}
 	names = slices.AppendSeq(names, maps.Values(elsewhere))
 	names = slices.AppendSeq(names, maps.Values(helpElsewhere))

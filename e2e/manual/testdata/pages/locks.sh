@@ -14,7 +14,7 @@ example stuck-lock 'coordctl locks break'
 on_client stuck-lock --role lock-viewer
 await 'coordctl locks nightly-backup | grep "holding.*web2"'
 
-on_client names --lock-prefix nightly-backup
+on_client recipes --lock-prefix nightly-backup
 example recipes 'coordctl run'
 
 on_client run-under-lock --lock-prefix nightly --lock-prefix builders
