@@ -21,7 +21,7 @@ func lockCommand(f *pflag.FlagSet) command {
 	return command{
 		Use:   "lock [ID|HOST]",
 		Short: "Take a slot for this machine or another",
-		Long: `lock takes a slot for this machine, or for the machine with this id or name. It fails at once if no
+		Long: `lock takes a slot for this machine, or for the machine with this id or name. It fails immediately if no
 slot is free. It succeeds if the machine already holds a slot, unless that is its agent's. The slot is
 one of the machine's own group, unless you give --group.
 

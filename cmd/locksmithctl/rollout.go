@@ -137,7 +137,7 @@ func rolloutStatusCommand(f *pflag.FlagSet) command {
 	return command{
 		Use:   "status [ID]",
 		Short: "Show how far a rollout is, and who is stuck",
-		Long: `status shows the progress of a rollout and its expected end. For each machine that needs a person, it shows
+		Long: `status shows the progress of a rollout and its expected end. For each machine that needs an operator, it shows
 why, and the commands that help. At the end it shows which kernel each machine runs, and who was left out.
 For an update, it also shows how many packages each machine got, and whether it has rebooted.
 

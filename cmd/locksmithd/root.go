@@ -28,8 +28,8 @@ next machine reboots. A machine that does not return, or is not healthy, keeps i
 
 Settings come from /etc/locksmith/locksmithd.yaml and its drop-ins, CoreOS's and Flatcar's
 update.conf, the environment and the command line. Later ones override earlier ones. An invalid
-setting stops the agent at the start. Later the agent follows changes of the files: by itself, and at
-once after SIGHUP. While they are invalid it keeps the last valid settings and begins no reboot.
+setting stops the agent at the start. Later the agent follows changes of the files: by itself, and
+immediately after SIGHUP. While they are invalid it keeps the last valid settings and begins no reboot.
 
 The names of coordctl's flags work too: --cacert, --cert, --key, --user (only the name) and --password.
 As in Flatcar's locksmithd, one dash is enough: -group=db.

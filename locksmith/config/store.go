@@ -18,9 +18,9 @@ import (
 // Store is the address of the store and the credentials for it.
 type Store struct {
 	// Endpoints lists the members of the store, as URLs with http or https, or as host:port. With `credentials`, the default
-	// is the endpoints in that folder, and with `secret_file` it is https://127.0.0.1:2379.
+	// is the endpoints in that directory, and with `secret_file` it is https://127.0.0.1:2379.
 	Endpoints []string `yaml:"endpoints"`
-	// Credentials names a folder from 'coordctl credentials new'. Unless other settings describe another store, the agent uses
+	// Credentials names a directory from 'coordctl credentials new'. Unless other settings describe another store, the agent uses
 	// /etc/locksmith/credentials if that exists.
 	Credentials string `yaml:"credentials"`
 	// SecretFile names the cluster's secret, on a member. Without credentials, the agent uses /etc/coordd/secret if it can

@@ -5,7 +5,7 @@
 //   - They leave a member that has stopped answering, and one that still waits for its cluster.
 //   - No degraded member stops a login.
 //   - They are back within 10 s after an outage of any length.
-//   - With a folder of credentials or the secret, they send nothing without TLS.
+//   - With a credentials directory or the secret, they send nothing without TLS.
 //
 // Most programs need only [Open]. To change a setting of etcd's client, call [Configure] and then [New].
 package connection
@@ -37,7 +37,7 @@ const (
 )
 
 // Configure reads the files of an identity, and returns a configuration for [New]. Without endpoints, those of the
-// identity's folder apply. Append to the DialOptions of the result; do not replace them.
+// identity's directory apply. Append to the DialOptions of the result; do not replace them.
 func Configure(endpoints []string, id Identity) (clientv3.Config, error) {
 	if err := id.validate(endpoints); err != nil {
 		return clientv3.Config{}, err

@@ -23,7 +23,7 @@ var (
 // Identity says who a client is, and which servers it trusts. Set at most one of Folder, Secret and TLS. The zero value
 // is for a store without users.
 type Identity struct {
-	// Folder is a folder that `coordctl credentials new` has made. The client follows a renewed password and CA.
+	// Folder is a directory that `coordctl credentials new` has made. The client follows a renewed password and CA.
 	Folder string
 	// Secret is for a holder of the cluster's secret, who is root. Get it from Access in package coordd/secret.
 	Secret func(asRoot bool) (*tls.Config, error)

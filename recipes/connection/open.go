@@ -22,7 +22,7 @@ const (
 	loginDelay    = 500 * time.Millisecond // between two tries of the first login
 )
 
-// Open returns a client for an identity. Without endpoints, those of the identity's folder apply, or else 127.0.0.1:2379.
+// Open returns a client for an identity. Without endpoints, those of the identity's directory apply, or else 127.0.0.1:2379.
 // The caller closes the client.
 //
 // With a password, Open waits until it has logged in, or ctx ends; after that, ctx has no effect. If it must wait, it

@@ -137,7 +137,7 @@ parties, and a larger one in each round.
 
 With a command, coordctl runs it instead of printing the generation, and then waits until all parties have finished or died.
 The exit code is that of the command. The command gets the name of the barrier in COORDD_BARRIER, the generation in
-COORDD_GENERATION, and the signals that coordctl receives. Without a command, the party counts as finished at once.
+COORDD_GENERATION, and the signals that coordctl receives. Without a command, the party counts as finished immediately.
 If coordctl is interrupted or killed, it treats the command's descendants as coordctl run does by default. A barrier is not a
 lock, so the command continues through an outage.
 

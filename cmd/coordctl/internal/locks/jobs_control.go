@@ -30,7 +30,7 @@ var jobsCancelCommand = cli.Command{
 	Use:   "cancel NAME",
 	Short: "Stop the run of a job, so that no host repeats it",
 	Long: `Record a due time as cancelled: that of the run in progress, or else the latest one, if no host has finished it. No host
-runs the job for that time afterwards. Later due times run as usual, at once if one has passed.
+runs the job for that time afterwards. Later due times run as usual, immediately if one has passed.
 
 The command of a run in progress gets TERM, and the service of lock-timer@ is stopped. The run keeps the lock, and shows as
 running, until it has ended. If it ignores TERM, or belongs to Python, Node or an earlier release, end it on its host.`,
