@@ -238,7 +238,7 @@ if $needs_copy; then
 	save_present "$@"
 
 	echo '== Shutting out the clients, and saving the data again with their last writes.'
-	trap 'echo "No data were deleted, but clients cannot reach the members. Run this command again, or apply.sh $* to give up." >&2' EXIT
+	trap 'echo "No data was deleted, but clients cannot reach the members. Run this command again, or apply.sh $* to give up." >&2' EXIT
 	shut_out_clients "$@"
 	save_present "$@"
 	echo "To undo this restore, run: $0 --file $saved $*"

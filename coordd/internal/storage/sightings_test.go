@@ -319,7 +319,7 @@ func TestSightingOutlastsAFullDisk(t *testing.T) {
 	m := newRestoredMachine(t)
 	m.FS = fullDisk{disk.OS()}
 	living := answering(oldCluster, &coordpb.Machine{Id: 2, LogId: 2, HasLeader: true, Revision: 90})
-	seen, _, failed := strings.Cut(m.start(living, "have revision 1, and the other machine had revision 90"), ". Also, ")
+	seen, _, failed := strings.Cut(m.start(living, "has revision 1, and the other machine had revision 90"), ". Also, ")
 	if !failed {
 		t.Fatalf("the full disk is not reported: %s", seen)
 	}

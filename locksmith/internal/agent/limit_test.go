@@ -431,7 +431,7 @@ func TestBreakerCountsRefusedReboots(t *testing.T) {
 
 func TestAdviceForAFailedMachine(t *testing.T) {
 	for outlook, fail := range map[string]func(*world){
-		"It goes on when its checks pass": func(w *world) {
+		"It continues when its checks pass": func(w *world) {
 			w.machine.wanted = []string{"libc"}
 			w.rebooted(1)
 			w.boot()

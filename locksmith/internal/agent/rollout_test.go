@@ -214,9 +214,9 @@ func TestRolloutNeedsConsent(t *testing.T) {
 // TestRolloutBrakes: what happens after the last look at the triggers still stops the reboot.
 func TestRolloutBrakes(t *testing.T) {
 	for why, brake := range map[string]func(w *world, r *rollout.Rollout){
-		"canceled": (*world).cancel,
-		"skipped":  (*world).skip,
-		"expired":  func(w *world, r *rollout.Rollout) { w.now = r.Expires },
+		"cancelled": (*world).cancel,
+		"skipped":   (*world).skip,
+		"expired":   func(w *world, r *rollout.Rollout) { w.now = r.Expires },
 		"paused": func(w *world, r *rollout.Rollout) {
 			_, err := w.rollouts.Pause(w.Context(), r.ID, rollout.Decision{At: w.now})
 			testenv.Must(w, err)
@@ -458,7 +458,7 @@ func (w *world) backUp() (restore func()) {
 
 func TestRestoreRevivesNoRollout(t *testing.T) {
 	for why, end := range map[string]func(w *world, r *rollout.Rollout){
-		"it was canceled":        func(w *world, r *rollout.Rollout) { defer w.backUp()(); w.cancel(r); w.settle(); w.restart() },
+		"it was cancelled":       func(w *world, r *rollout.Rollout) { defer w.backUp()(); w.cancel(r); w.settle(); w.restart() },
 		"the store was restored": func(w *world, _ *rollout.Rollout) { w.agent.participant.Revision += 1 << 40 },
 	} {
 		t.Run(why, func(t *testing.T) {

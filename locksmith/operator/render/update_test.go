@@ -62,7 +62,7 @@ func TestFailedRolloutMayGoOn(t *testing.T) {
 	var r report.Report
 	r.State = report.Failed
 	Report(&out, &r, false, false)
-	wantTexts(t, out.String(), map[string]bool{"while the problems below last": true, "without a person": false})
+	wantTexts(t, out.String(), map[string]bool{"while the problems below last": true, "until an operator acts": false})
 }
 
 func TestLongTableKeepsUntriedPackages(t *testing.T) {

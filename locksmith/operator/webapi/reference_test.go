@@ -13,7 +13,7 @@ import (
 var purposes = map[string]string{
 	"groups":  "returns all groups, with their limits and holders",
 	"plan":    "returns the machines of a group in the order in which they reboot, as 'locksmithctl plan' does",
-	"watch":   "streams the plan: at once, and after each change",
+	"watch":   "streams the plan: immediately, and after each change",
 	"changes": "streams only the revision, which tells a client when to ask again",
 	"turns":   "estimates when the next machines get a slot",
 	"explain": "returns one machine, why it waits, and its events",
