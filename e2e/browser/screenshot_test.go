@@ -18,7 +18,7 @@ func (p *page) saveForManual() {
 		return
 	}
 	p.look(lightView)
-	p.await(`!document.querySelector("#notice p")`)
+	p.await(`(document.querySelector("#notice").replaceChildren(), true)`) // a notice with warnings would stay
 	p.do(chromedp.EmulateViewport(lightView.width, eval[int64](p, `document.documentElement.scrollHeight`)))
 	picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
 	testenv.Must(p, err)
