@@ -70,6 +70,8 @@ race_pattern='^\./(recipes|locksmith/slots)$'
 second_day_tests='SecondDay|TestServiceWithParts|TestFloatingAddress'
 # Those of them that are about lock-timer@ and lock-leader@.
 unit_tests='SecondDay.*(Job|Timer|LateStarts|UnitSettings|Outage|Hazards)|TestServiceWithParts|TestFloatingAddress'
+# Those of them that are about repeated nights and the units that install packages.
+update_tests='SecondDay.*(Night|SecurityUpdates|UpgradeUnit)'
 # The tutorial, package updates and whole nights: by time, half of the other tests of booted machines.
 night_tests='^Test(Guide|PatchNight|BrokenDaemon|AllWaysMeet|WorstNight|Apt|DNF)'
 # The one whose machines boot from a tree with Debian's own daemons.
@@ -136,7 +138,8 @@ run_stage() {
         packages_of machines | test_packages test-long RUN=TestAnsible SKIP='TestAnsible(Setup|Nights)'
       ;;
     second-day) # Each part gets the whole time limit of a package.
-      packages_of machines | test_packages test-long RUN="$second_day_tests" SKIP="$unit_tests|$server_test" &&
+      packages_of machines | test_packages test-long RUN="$second_day_tests" SKIP="$unit_tests|$update_tests|$server_test" &&
+        packages_of machines | test_packages test-long RUN="$update_tests" &&
         packages_of machines | test_packages test-long RUN="$unit_tests" &&
         make bin/_debian/server-bookworm &&
         packages_of machines | test_packages test-long RUN=$server_test
