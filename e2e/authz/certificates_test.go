@@ -124,7 +124,7 @@ func (s site) testSlips(t *testing.T) {
 		t.Errorf("renew warns although it has found the directory:\n%s", out)
 	}
 	const remedy = "credentials refresh slip --dir astray --certificate"
-	s.expect(t, "coordctl $root credentials renew slip --dir astray", "found no directory", "any certificate have ended", remedy)
+	s.expect(t, "coordctl $root credentials renew slip --dir astray", "found no credentials directory", "any certificate have ended", remedy)
 	s.expect(t, "coordctl $root "+remedy, "cert.pem")
 }
 
