@@ -154,6 +154,7 @@ systemctl enable --now lock-leader@hello
 `)
 		s.await(m, fmt.Sprintf("coordctl locks --kind election hello | grep -cE '^  (holding|waiting)' | grep -x %d", i+1))
 	}
+	s.awaitRunning("hello", s.a)
 	s.await(s.a, "systemctl is-active hello; locksmithctl service list hello | grep -c '  standby$' | grep -x 2")
 	s.show(s.c, "$ locksmithctl service list hello\nhello: a leads since 2026-12-30 23:20:11 UTC\n  a  leader\n  b  standby\n  c  standby\n")
 	s.show(s.b, "$ systemctl start hello\n$ systemctl show --property=ActiveState hello\nActiveState=inactive\n")
