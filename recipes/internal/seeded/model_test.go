@@ -44,6 +44,21 @@ func TestOnlyEtcdComparesAtTheMember(t *testing.T) {
 	}
 }
 
+func TestReadAtAPastRevisionGivesThePast(t *testing.T) {
+	withIllFollower(t, coordd, lagging, func(ctx context.Context, _ *member, client *clientv3.Client) {
+		now, err := client.Get(ctx, "k")
+		if err != nil || len(now.Kvs) != 1 {
+			t.Errorf("a read of the present gives %v, %v", now, err)
+			return
+		}
+
+		before, err := client.Get(ctx, "k", clientv3.WithRev(now.Kvs[0].CreateRevision-1))
+		if err != nil || len(before.Kvs) != 0 {
+			t.Errorf("a read from before the put gives %v, %v", before, err)
+		}
+	})
+}
+
 func TestWatchAtLaggingMemberReportsThePast(t *testing.T) {
 	withIllFollower(t, etcd, lagging, func(ctx context.Context, _ *member, client *clientv3.Client) {
 		if resp := <-client.Watch(ctx, "k"); len(resp.Events) != 1 {

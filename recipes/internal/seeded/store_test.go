@@ -3,6 +3,7 @@ package seeded
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,10 +57,11 @@ func newStore() *store {
 
 func (s *store) now() keys { return s.Now }
 
-// copyAt returns the store of a member that has applied a revision.
+// copyAt returns the store of a member that has applied a revision, with the history up to that revision.
 func (s *store) copyAt(revision int64) *kvtest.Model {
 	m := kvtest.NewModel()
 	m.Now, m.Revision = s.At(revision), revision
+	m.Log = slices.Clip(s.Log[:s.commits[revision].events])
 	return m
 }
 
