@@ -134,6 +134,7 @@ func testRollouts(t *testing.T, member string, store *clientv3.Client) {
 	p.sees("a look at the graphs")
 	p.press("Resume…")
 	p.confirm("Resume")
+	p.sees("Pause…") // the console refuses to cancel from a page that still shows the pause
 	p.press("Cancel…")
 	p.fill("reason", "enough")
 	p.confirm("Cancel the rollout")
