@@ -53,7 +53,7 @@ modules:
 	@echo $(MODULES:%=./%)
 
 # The last release.
-RELEASED ?= 05156552
+RELEASED ?= e50cfaa0
 
 released: bin/released/$(RELEASED) ## the programs and the Go API of the last release, with which tests compare (needs the git history)
 

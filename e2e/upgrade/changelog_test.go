@@ -30,55 +30,9 @@ type change struct {
 	differences map[comparison][]string // what the comparisons find because of it
 }
 
-// changes has the entries of the section "Changed behaviour" of CHANGELOG.md, by their headings. The comparisons accept no other
-// difference. Empty it after a release.
-var changes = map[string]change{
-	"Only the Go API that the manual shows stays compatible": {test: "TestOnlyPromisedNamesBreakTheGoAPI"},
-	"Members refuse releases before 8468b90f":                {test: "TestMemberThatIsTooOldIsCutOff"},
-	"Updates wait for agents of releases before 8468b90f":    {test: "TestOutdatedAgentsStopUpdates"},
-
-	"A machine is healthy only if its services are back": {test: "TestBrokenDaemonStopsPlainReboots"},
-	"A crashed or unhealthy machine counts as down": {
-		test:        "TestMissingMachinesCountByDefault",
-		differences: map[comparison][]string{ofDefaults: {"locksmithctl policy: count_missing: unset -> true"}},
-	},
-	"`locksmithctl reboot` obeys the blockers and drains the machine": {test: "TestForce"},
-	"`locksmithctl lock` obeys the quorum and standbys":               {test: "TestForce"},
-	"`lock`, `unlock` and `status` use the agent's group": {
-		test:        "TestReleasedExitCodes",
-		differences: map[comparison][]string{ofExitCodes: {"LOCKSMITHD_GROUP=db locksmithctl lock three && locksmithctl --group db unlock three: 1 -> 0"}},
-	},
-	"`unlock` releases the slot of a running agent only if you name the machine": {test: "TestBrokenDaemonStopsPlainReboots"},
-	"Each FleetLock `pre-reboot` is a new decision":                              {test: "TestHolderObeysTheBrakes"},
-	"An updated machine stays on trial until its rollout ends":                   {test: "TestDaemonThatDiesAfterTheReleaseStopsTheRollout"},
-	"A later stage waits if its canaries have run an older version":              {test: "TestCanaryUpdatesAgainForANewerVersion"},
-	"A Prometheus that has just started blocks reboots":                          {test: "TestPrometheusAfterItsStart"},
-	"Flatcar's `update.conf` turns on the trigger `update_engine`":               {test: "TestUpdateConfTurnsOnUpdateEngine"},
-
-	"MySQL and MariaDB refuse a fenced transaction with an old snapshot": {test: "TestSnapshotThatLacksAFencedTransactionIsRefused"},
-	"`fencesql.Do` refuses `TRUNCATE` and DDL in MySQL and MariaDB":      {test: "TestDoExplainsARefusedTruncate"},
-	"PostgreSQL has one table of marks":                                  {test: "TestCreateSchemaHidesNoTable"},
-
-	"A caller of a semaphore keeps to its own lower limit":               {test: "TestCallersKeepToTheirLowerLimit"},
-	"`coordctl run` refuses to mix a lock and a semaphore with one slot": {test: "TestScripts"},
-
-	"`NewMutex` and all elections exclude etcd's tools":    {test: "TestLibraries"},
-	"Python and Node reuse the session of a released lock": {test: "TestLibraries"},
-
-	"A unit does not start if systemd drops one of its settings": {test: "TestEndsOfUnits"},
-	"A job that cannot be started has failed":                    {test: "TestScripts"},
-
-	"`--join` starts no open cluster":       {test: "TestOnlyFoundingAnOpenClusterNeedsTheFlag"},
-	"Other web pages may not call a member": {test: "TestOnlyOwnPagesMayCallByDefault"},
-
-	"A single member that starts empty has an epoch":   {test: "TestTokensRiseWhenAMemberStartsEmpty"},
-	"Locks wait for a cluster that has lost its users": {test: "TestLeadBacksOffWhileUsersAreLost"},
-
-	"A credentials directory must be all UTF-8":              {test: "TestGrammar"},
-	"The console imports UTF-16 only with a byte-order mark": {test: "TestConsole"},
-
-	"The package `locksmith` refuses holders from before bd9b51b6": {test: "TestPreinstRefusesOnlyOldHolders"},
-}
+// changes has the entries of the section "Next release: changed behaviour" of CHANGELOG.md, by their headings. The comparisons
+// accept no other difference. Empty it after a release.
+var changes = map[string]change{}
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
 func wantOnlyNamed(t *testing.T, of comparison, found []string) {
@@ -98,7 +52,7 @@ func TestChangelog(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../../CHANGELOG.md")
 	testenv.Must(t, err)
-	_, section, _ := strings.Cut(string(text), "\n## Changed behaviour\n")
+	_, section, _ := strings.Cut(string(text), "\n## Next release: changed behaviour\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 
 	var headings []string
