@@ -1,6 +1,6 @@
 # A target needs only Go and make, unless it says otherwise.
 .DEFAULT_GOAL := help
-.PHONY: help build peers disks clients libraries nfpm modules released play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference released-links prove-locks faults soak bench bench-programs pgo bench-growth bench-headline bench-manual bench-locks bench-pauses bench-sessions bench-fanout overload install install-coordd install-locksmith deb rpm image release test-release clean
+.PHONY: help build peers disks clients libraries nfpm modules released play demo test test-long test-programs test-systemd repeat race mutants sim sim-night crash-states fuzz lint lint-libraries lint-scripts vet-darwin docs vuln gen reference released-links prove-locks faults soak bench bench-programs pgo bench-growth bench-headline bench-manual bench-locks bench-pauses bench-sessions bench-fanout bench-sustained overload install install-coordd install-locksmith deb rpm image release test-release clean
 
 GO       ?= go
 FUZZTIME ?= 20s
@@ -285,6 +285,9 @@ bench-sessions: bench-programs ## many sessions on coordd and on etcd: renewals,
 
 bench-fanout: build peers ## many connections and watches, with observers and with etcd's gRPC proxies: bin/fanout.html; SHRINK=10 for a quick run
 	$(GO) run ./e2e/bench -fanout -pairs 1 -duration 5s -shrink $(or $(SHRINK),1) -json bin/fanout.json -html bin/fanout.html
+
+bench-sustained: build ## locks on new names at full speed, on default settings, with a backup and restarts: do memory and the file level off? MINUTES=30 (needs Python)
+	$(GO) run ./e2e/bench -coordd $(BIN)/coordd -sustained $(or $(MINUTES),30)m
 
 overload: ## ten times what a member can do, and appliers that stall for 30 s: what comes back, and when; four minutes
 	$(GO) run ./e2e/bench -overload -check

@@ -68,14 +68,15 @@ func createLockUser(t *experiment.T, s *system) {
 	}
 }
 
-// freeLocks measures 64 goroutines on 8 clients. Each takes and releases a lock of its own.
+const freeLockGoroutines, freeLockClients = 64, 8
+
+// freeLocks measures goroutines that share some clients. Each takes and releases a lock of its own.
 func freeLocks(prefix string) measure {
-	const goroutines, clients = 64, 8
 	return func(t *experiment.T, s *system) result {
-		p := newLockProgram(t, s, clients)
-		locks := make([]func(int), goroutines)
+		p := newLockProgram(t, s, freeLockClients)
+		locks := make([]func(int), freeLockGoroutines)
 		for i := range locks {
-			locks[i] = p.locker(p.clients[i%clients], fmt.Sprint(prefix, "free-", i))
+			locks[i] = p.locker(p.clients[i%freeLockClients], fmt.Sprint(prefix, "free-", i))
 		}
 		return p.drive(locks)
 	}

@@ -8,6 +8,7 @@
 // -growth it measures how costs grow with keys, waiters, history and users; with -fanout it measures
 // observers and etcd's gRPC proxies with many clients; with -overload it sends up to ten times what a
 // member can answer; with -pauses it measures how long a lock is without a holder when members go silent.
+// With -sustained it takes locks on coordd alone for a long time, and checks that memory and the file level off.
 //
 // Both sides sync every acknowledged write to the disk. Measurements alternate between the systems, so
 // that other load on the machine affects both. The output shows medians and their ratios. Only the rows
@@ -44,7 +45,7 @@ type bench struct {
 func run(t *experiment.T) {
 	b := &bench{etcd: system{name: "etcd"}, coordd: system{name: "coordd"}, only: *regexp.MustCompile("")}
 	b.etcd.program = cmp.Or(os.Getenv("ETCD"), "e2e/peers/bin/etcd")
-	flag.StringVar(&b.coordd.program, "coordd", "bin/coordd", "the coordd to measure")
+	flag.StringVar(&b.coordd.program, "coordd", "bin/coordd", "the coordd to measure; coordctl must be beside it")
 	released := flag.String("released", "bin/released/coordd", "the last release, with which the rows \"disk\" and \"lock\" compare")
 	flag.BoolVar(&b.alone, "alone", false, "measure only coordd")
 	flag.IntVar(&b.pairs, "pairs", 3, "how often each side is measured")
@@ -57,6 +58,7 @@ func run(t *experiment.T) {
 	growth := flag.Bool("growth", false, "measure how costs grow instead")
 	fanOut := flag.Bool("fanout", false, "measure many connections and watches, with observers and etcd's gRPC proxies, instead")
 	overload := flag.Bool("overload", false, "measure coordd alone under more load than it can handle instead")
+	sustained := flag.Duration("sustained", 0, "take locks on coordd alone for this long instead, with default settings, a backup and restarts")
 	members := flag.Int("members", 1, "members of the cluster for -overload")
 	list := flag.Bool("list", false, "print the workloads and their targets, and measure nothing")
 	check := flag.Bool("check", false, "exit 1 if a target is missed")
@@ -83,6 +85,9 @@ func run(t *experiment.T) {
 		setups = nil
 	case *pgo != "":
 		b.profile(t, []setup{headlineSetup(), production(b.shrink), languageSetups()[0], plainSetups(b.shrink)[0]}, *pgo)
+		return
+	case *sustained > 0:
+		sustain(t, b.coordd.program, *sustained)
 		return
 	case *locks:
 		setups = lockSetups()

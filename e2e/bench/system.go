@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -167,8 +168,11 @@ func (s *system) dial(t *experiment.T, i int) *wire.Conn {
 }
 
 // httpGet returns a page of a member.
-func httpGet(t *experiment.T, url string) []byte {
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: cluster.TLS()}}
+func httpGet(t *experiment.T, url string) []byte { return httpGetWith(t, url, cluster.TLS()) }
+
+// httpGetWith is httpGet for members with other certificates.
+func httpGetWith(t *experiment.T, url string, config *tls.Config) []byte {
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: config}}
 	defer client.CloseIdleConnections()
 	response := must.Get(client.Do(must.Get(http.NewRequestWithContext(t, http.MethodGet, url, nil))))
 	defer response.Body.Close()

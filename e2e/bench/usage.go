@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/experiment"
 	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/recipes/retry"
@@ -64,11 +65,11 @@ func (m measure) withPeak(t *experiment.T, s *system) result {
 	defer stop()
 	highest := make(chan uint64, 1)
 	go func() {
-		most := s.largest()
+		most := largest(s.Members)
 		for retry.Sleep(ctx, 20*time.Millisecond) {
-			most = max(most, s.largest())
+			most = max(most, largest(s.Members))
 		}
-		highest <- max(most, s.largest())
+		highest <- max(most, largest(s.Members))
 	}()
 	r := m(t, s)
 	stop()
@@ -79,8 +80,8 @@ func (m measure) withPeak(t *experiment.T, s *system) result {
 }
 
 // largest returns the anonymous memory of the largest member that runs, in bytes.
-func (s *system) largest() (most uint64) {
-	for _, m := range s.Members {
+func largest(members []*cluster.Member) (most uint64) {
+	for _, m := range members {
 		_ = must.Catch(func() { most = max(most, statusOf(m.PID()).RssAnon) }) // some measurements kill members
 	}
 	return most
