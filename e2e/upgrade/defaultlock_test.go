@@ -13,7 +13,7 @@ import (
 )
 
 // TestLockOfAnyReleaseKeepsTheGroupUp runs lock without flags on a machine of the group db, with the last release and with this
-// one. The last release takes a slot of the default group. The script then ends with the unlock of this release.
+// one. The script then ends with the unlock of this release.
 func TestLockOfAnyReleaseKeepsTheGroupUp(t *testing.T) {
 	t.Parallel()
 	for name, locker := range map[string]string{"released": filepath.Dir(harness.Released) + "/locksmithctl", "new": harness.Locksmithctl} {

@@ -91,31 +91,28 @@ func TestLocksBesideTheLastRelease(t *testing.T) {
 	u.checkAttemptMoves("back", u.upgraded, u.earlier)
 	u.checkAttemptMoves("forth", u.earlier, u.upgraded)
 	u.checkRecordedRelease()
-	if u.releaseReports("mixed-release") {
-		t.Error("a member promises that the release reports, although it may reach an earlier member")
-	}
-	if u.leadsWithEtcdKey("mixed") {
-		t.Error("a leader has a key below its name, although earlier members cannot continue such a candidacy")
-	}
+	u.checkFeaturesStayOn()
+}
 
-	harness.Upgrade(t, c.Members[1])
-	harness.Upgrade(t, c.Members[2])
+// checkFeaturesStayOn checks the features that a member offers only if all members have them.
+func (u lockUsers) checkFeaturesStayOn() {
 	round := 0
-	harness.Await(t, "after the last upgrade, a member's locks still end with the data", func() bool {
+	harness.Await(u.T, "a member's locks end with the data below their name", func() bool {
 		round++
 		u.session = u.open()
-		name := fmt.Sprint("upgraded-", round)
+		name := fmt.Sprint("mixed-", round)
 		holds := []*coordv1.HeldToken{{Token: u.acquire(u.upgraded, name).GetToken()}}
 		u.deleteData(name)
-		renewed, err := u.upgraded.Renew(harness.Context(t), &coordv1.RenewSessionRequest{Session: u.session, Holds: holds})
+		renewed, err := u.upgraded.Renew(harness.Context(u), &coordv1.RenewSessionRequest{Session: u.session, Holds: holds})
 		return err == nil && len(renewed.GetLost()) == 0
 	})
-	harness.Await(t, "after the last upgrade, a member's leaders still get no key below their name", func() bool {
+
+	harness.Await(u.T, "a member's leaders get no key below their name", func() bool {
 		round++
-		return u.leadsWithEtcdKey(fmt.Sprint("upgraded-", round))
+		return u.leadsWithEtcdKey(fmt.Sprint("mixed-", round))
 	})
-	if !u.releaseReports("upgraded-release") {
-		t.Error("after the last upgrade, clients must still renew before a release")
+	if !u.releaseReports("mixed-release") {
+		u.Error("clients must renew before a release")
 	}
 }
 

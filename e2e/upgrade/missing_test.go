@@ -51,25 +51,21 @@ func TestReleasedAgentRunsBesideTheOptOut(t *testing.T) {
 			rebootOnce(m)
 		}
 
-		g.run(g.release+"/locksmithctl", "policy", "--count-missing") // now the keys disagree
+		g.run(g.release+"/locksmithctl", "policy", "--count-missing")
 		current.Want()
 		current.AwaitLog("every slot is taken: by off")
 	})
 }
 
-func TestReleasedAgentCountsAfterTheUpgradeStep(t *testing.T) {
+func TestReleasedAgentCountsAStoppedMachine(t *testing.T) {
 	besideStoppedMachine(t, func(g *mixedGroup, old, current *agenttest.Machine) {
-		const step = "'locksmithctl --group default policy --count-missing': old"
-		g.awaitOutput(step, "plan")
-		current.Want()
-		current.AwaitLog("every slot is taken: by off")
-
-		g.run(harness.Locksmithctl, "policy", "--count-missing")
-		if plan := g.run(harness.Locksmithctl, "plan"); strings.Contains(plan, "earlier release") {
-			g.Errorf("after the upgrade step, the plan is\n%s", plan)
+		for _, m := range []*agenttest.Machine{current, old} {
+			m.Want()
+			m.AwaitLog("every slot is taken: by off")
 		}
-		old.Want()
-		old.AwaitLog("every slot is taken: by off")
+		if plan := g.run(harness.Locksmithctl, "plan"); strings.Contains(plan, "earlier release") {
+			g.Errorf("the plan asks for an upgrade step:\n%s", plan)
+		}
 		if old.IsDown() || current.IsDown() {
 			g.Fatal("a machine has rebooted beside one that is off")
 		}

@@ -15,8 +15,7 @@ import (
 	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
-// TestRenewalsBesideTheLastRelease renews leases at each member, under a leader that knows no batches of renewals and under
-// one that does.
+// TestRenewalsBesideTheLastRelease renews leases at each member, under a leader of the last release and under an upgraded one.
 func TestRenewalsBesideTheLastRelease(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 3})

@@ -15,7 +15,6 @@ import (
 func TestUnhealthyMachineOfTheLastReleaseCounts(t *testing.T) {
 	t.Parallel()
 	g := &mixedGroup{T: t, store: harness.StartSpec(t, cluster.Spec{Plain: true}).Endpoints()[0]}
-	g.run(harness.Locksmithctl, "policy", "--count-missing") // otherwise an idle agent of that release runs no checks
 	old, current := agenttest.New(t, "old"), agenttest.New(t, "new")
 	old.Program = filepath.Dir(harness.Released) + "/locksmithd"
 	for _, m := range []*agenttest.Machine{old, current} {

@@ -72,7 +72,7 @@ func TestUsersBesideTheLastRelease(t *testing.T) {
 	}
 }
 
-// TestSignOutBesideTheLastRelease checks that members which end a token and one which keeps it still agree about the store.
+// TestSignOutBesideTheLastRelease checks that members of both releases agree about the store after a token has ended.
 func TestSignOutBesideTheLastRelease(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Program: harness.Released, Size: 3})

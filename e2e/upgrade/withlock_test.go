@@ -19,7 +19,7 @@ import (
 )
 
 // TestWithLockBesideTheLastRelease has a user who may not write etcd's layout at first, in a cluster in which only one member
-// has coord.v1.Fallbacks. Its clients call that member, another one, and all in turn.
+// is upgraded. Its clients call that member, another one, and all in turn.
 func TestWithLockBesideTheLastRelease(t *testing.T) {
 	t.Parallel()
 	const name = "shop"
