@@ -104,7 +104,7 @@ func TestCreateSchemaHidesNoTable(t *testing.T) {
 		t.Errorf("the role's stale token gets %v, want ErrStale", err)
 	}
 
-	role.exec(t, fencesql.Schema) // as the last release did
+	role.exec(t, fencesql.Schema) // as release 05156552 did
 	if err := role.createSchema(t.Context()); sqlState(err) != "CF004" {
 		t.Errorf("with two tables, CreateSchema returns %v, want CF004", err)
 	}

@@ -19,7 +19,7 @@ func TestUpgradeForTheWrongServerChangesNothing(t *testing.T) {
 	for kind, s := range map[string]*server{"mariadb": mariaDB, "mysql": mySQL} {
 		t.Run(kind, func(t *testing.T) {
 			wrong := map[string]string{"mariadb": "mysql", "mysql": "mariadb"}[kind]
-			db := withReleasedRoutine(t, openMySQL(t, s))
+			db := withOutdatedRoutine(t, openMySQL(t, s))
 			pool, _ := db.routineUser(t)
 
 			for _, l := range []loader{sqlClient, djangoString} {
@@ -100,7 +100,7 @@ func TestRoleWithItsOwnSchemaSharesTheMarks(t *testing.T) {
 	db.wantTablesOfMarks(t, 1)
 	role.wantRoutine(t, stale, lock, exclusive(4).String())
 
-	// A program of the last release can still create a table that hides the first.
+	// A program of release 05156552 can still create a table that hides the first.
 	role.exec(t, "CREATE TABLE fence_marks (LIKE public.fence_marks INCLUDING ALL)")
 	role.wantRoutine(t, twoTables, lock, exclusive(4).String())
 }
@@ -121,8 +121,8 @@ func TestRoleInstallsTheRoutineForAnothersTable(t *testing.T) {
 }
 
 func TestUpgradeExplainsHowToMergeTwoTables(t *testing.T) {
-	db := withReleasedRoutine(t, openPostgres(t))
-	role := withReleasedRoutine(t, db.asRoleWithSchema(t, "SELECT, INSERT, UPDATE ON fence_marks"))
+	db := withOutdatedRoutine(t, openPostgres(t))
+	role := withOutdatedRoutine(t, db.asRoleWithSchema(t, "SELECT, INSERT, UPDATE ON fence_marks"))
 
 	// Each lock has a history in each table. After the merge, the marks must be those of one history with all tokens.
 	shared := func(revision int64) fence.Token { return granted(fence.Shared, revision) }
@@ -166,8 +166,8 @@ func TestUpgradeExplainsHowToMergeTwoTables(t *testing.T) {
 
 // The administrator's search_path has only the table in public.
 func TestUpgradeFindsTheTableOfAnotherRole(t *testing.T) {
-	db := withReleasedRoutine(t, openPostgres(t))
-	role := withReleasedRoutine(t, db.asRoleWithSchema(t, "SELECT, INSERT, UPDATE ON fence_marks"))
+	db := withOutdatedRoutine(t, openPostgres(t))
+	role := withOutdatedRoutine(t, db.asRoleWithSchema(t, "SELECT, INSERT, UPDATE ON fence_marks"))
 	db.wantRoutine(t, admitted, lock, exclusive(9).String())
 
 	said := sqlClient.wantFailure(t, db, "its own table hides public.fence_marks", "postgres")
@@ -201,8 +201,8 @@ func forLock(t *testing.T, name string, token fence.Token) string {
 }
 
 func TestSchemasThatDoNotSeeEachOtherKeepTheirOwnMarks(t *testing.T) {
-	// Both schemas use the last release's function in public, each with its own table.
-	db := withReleasedRoutine(t, openPostgres(t))
+	// Both schemas use the outdated function in public, each with its own table.
+	db := withOutdatedRoutine(t, openPostgres(t))
 	var tenants []database
 	for _, schema := range []string{"plain", `"Odd;$body$""%s"`} {
 		db.exec(t, "CREATE SCHEMA "+schema)

@@ -116,16 +116,17 @@ func TestEachLoaderInstallsAWorkingRoutine(t *testing.T) {
 	})
 }
 
-// withReleasedRoutine installs the routine of the last release.
-func withReleasedRoutine(t *testing.T, db database) database {
+// withOutdatedRoutine installs what 'coordctl fence schema' of release 05156552 has printed. Databases keep a routine
+// until somebody upgrades it.
+func withOutdatedRoutine(t *testing.T, db database) database {
 	t.Helper()
 	kind := "postgres"
 	if db.isMySQL {
 		kind = "mysql"
 	}
 
-	if said, err := sqlClient.execute(t, db, harness.MustRun(t, "bin/released/coordctl", "fence", "schema", kind)); err != nil {
-		t.Fatalf("loading the last release's schema: %v\n%s", err, said)
+	if said, err := sqlClient.execute(t, db, string(harness.ReadFile(t, "testdata/"+kind+"-05156552.sql"))); err != nil {
+		t.Fatalf("loading the outdated schema: %v\n%s", err, said)
 	}
 	return db
 }
@@ -140,9 +141,25 @@ func (db database) routineUser(t *testing.T) (pool database, user string) {
 	return db.asNewUser(t, "SELECT, INSERT, UPDATE ON fence_marks", "EXECUTE ON FUNCTION coordd_fence")
 }
 
-func TestEachLoaderUpgradesTheReleasedRoutine(t *testing.T) {
+// A migration that loads the schema at each deploy must keep working, and keep the marks and the grants.
+func TestEachLoaderAcceptsTheReleasedRoutine(t *testing.T) {
 	withEachLoader(t, func(t *testing.T, l loader, db database, kind string) {
-		pool, user := withReleasedRoutine(t, db).routineUser(t)
+		if said, err := sqlClient.execute(t, db, harness.MustRun(t, "bin/released/coordctl", "fence", "schema", kind)); err != nil {
+			t.Fatalf("loading the last release's schema: %v\n%s", err, said)
+		}
+		pool, _ := db.routineUser(t)
+		pool.wantRoutine(t, admitted, lock, exclusive(5).String())
+
+		l.mustLoad(t, db, kind)
+		pool = pool.reopen(t, pool.dsn) // a session may remember privileges
+		pool.wantRoutine(t, stale, lock, exclusive(4).String())
+		pool.wantRoutine(t, admitted, lock, exclusive(6).String())
+	})
+}
+
+func TestEachLoaderUpgradesTheOutdatedRoutine(t *testing.T) {
+	withEachLoader(t, func(t *testing.T, l loader, db database, kind string) {
+		pool, user := withOutdatedRoutine(t, db).routineUser(t)
 		pool.wantRoutine(t, admitted, lock, exclusive(5).String())
 
 		if db.isMySQL {

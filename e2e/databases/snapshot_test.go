@@ -83,7 +83,7 @@ func TestSnapshotThatLacksAFencedTransactionIsRefused(t *testing.T) {
 	})
 }
 
-// Programs of the last release raise the mark without counting, and have left marks without a counter.
+// Programs of release 05156552 raise the mark without counting, and have left marks without a counter.
 func TestSnapshotThatLacksAnUncountedMarkIsRefused(t *testing.T) {
 	onEachMySQL(t, func(t *testing.T, db database) {
 		for name, check := range checks {
