@@ -13,9 +13,11 @@ import (
 const (
 	// maxFound is the maximum number of records found but not removed, 24 bytes each.
 	maxFound = 1 << 20
-	// maxPieces is the maximum number of steps to remove them. With more steps, writes
-	// could create obsolete records faster than CompactStep removes them.
+	// maxPieces is the maximum number of steps to remove them.
 	maxPieces = 128
+	// removedPerWritten is how many records a step removes for each one that was written since the step before. Steps wait
+	// for flushes, so with a fixed size, fast writes would fill the file before the compaction has freed it.
+	removedPerWritten = 2
 )
 
 // compaction is the physical part of a compaction: it removes the history before the compact
@@ -27,6 +29,7 @@ type compaction struct {
 	from      []byte     // where the search continues; nil at the start and when it is complete
 	found     []recordID // to be removed; sorted by revision after the search
 	piece     int        // minimum number of records to remove per step
+	written   uint64     // end of the tail at the last step
 
 	// kept are tombstones at the compact revision itself. The index has dropped them, but
 	// a watch from that revision must still see them. The next compaction deletes them.
@@ -59,7 +62,7 @@ func (s *Store) applyCompaction(r *pb.CompactionRequest) (*pb.CompactionResponse
 }
 
 // CompactStep does one step of the pending physical compaction. It visits at most limit
-// keys, or removes at most limit records, or 1/128 of all found ones if that is more. It
+// keys, or removes limit records: more if there are many, or if writes are fast. It
 // returns the number of removed records, which leave the backend with the next Flush, and
 // whether the compaction needs more steps.
 func (s *Store) CompactStep(limit int) (removed int, more bool) {
@@ -72,13 +75,15 @@ func (s *Store) CompactStep(limit int) (removed int, more bool) {
 	case c.searching:
 		s.searchObsolete(limit)
 	default:
-		removed = min(max(limit, c.piece), len(c.found))
+		written := int(s.current.tail.next - c.written)
+		removed = min(max(limit, c.piece, removedPerWritten*written), len(c.found))
 		assertIntact(s.pruneJournal(c.found[:removed]))
 		for _, e := range c.found[:removed] {
 			s.queue(backend.Key, appendRevision(make([]byte, 0, tombstoneBytes), e.rev, e.tombstone), nil)
 		}
 		c.found = c.found[removed:]
 	}
+	c.written = s.current.tail.next
 	if !c.searching && len(c.found) == 0 {
 		s.endRemoval()
 	}
@@ -114,6 +119,12 @@ func (s *Store) endRemoval() {
 	s.queue(backend.Meta, finishedCompactKey, revisionKey(s.current.compact))
 	s.current.finished = s.current.compact
 	s.publish()
+}
+
+// IsCompacting reports whether a physical compaction is unfinished.
+func (s *Store) IsCompacting() bool {
+	v := s.view.Load()
+	return v.finished < v.compact
 }
 
 // AwaitCompaction waits until the physical compaction up to rev is finished, or returns

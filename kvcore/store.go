@@ -250,6 +250,7 @@ type Counts struct {
 	Puts, Deletes, Ranges, Txns atomic.Uint64 // including those within transactions
 	PutBytes                    atomic.Uint64 // of keys and values
 	ReserveWrites               atomic.Uint64 // transactions and leases that have used the reserve
+	Undos                       atomic.Uint64 // transactions that restore earlier values; each counts before its puts do
 	LeasesGranted, LeasesEnded  atomic.Uint64
 }
 

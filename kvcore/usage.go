@@ -40,6 +40,39 @@ func (s *Store) Usage(prefix []byte, depth int) (folders []Folder, more bool) {
 	return folders, more
 }
 
+// TotalUsage returns what all keys take now.
+func (s *Store) TotalUsage() index.Usage { return s.view.Load().index.Usage(PrefixRange(nil)) }
+
+// BusiestPrefix returns the folder with the most history, or nil if keys outside of folders have more. It then goes deeper
+// for as long as one folder has most of the history of its parent.
+func (s *Store) BusiestPrefix() []byte {
+	const maxDepth = 8
+	var busiest []byte
+	for range maxDepth {
+		folders, more := s.Usage(busiest, 1)
+		parent, loose := folders[0], folders[0].History
+		var largest Folder
+		for _, f := range folders[1:] {
+			loose -= f.History
+			if f.History > largest.History {
+				largest = f
+			}
+		}
+
+		rival := parent.History / 2
+		if busiest == nil && more {
+			rival = 0 // loose includes the folders that are not listed
+		} else if busiest == nil {
+			rival = loose
+		}
+		if largest.History <= rival {
+			break
+		}
+		busiest = largest.Prefix
+	}
+	return busiest
+}
+
 // TombstoneBytes returns at most what the deletion of all keys adds to the store file. It takes constant time.
 func (s *Store) TombstoneBytes() int64 { return s.view.Load().index.TombstoneBytes() }
 

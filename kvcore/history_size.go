@@ -1,0 +1,68 @@
+package kvcore
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/coordd/coordd/kvcore/internal/index"
+)
+
+// This file finds the revisions at which to compact a history that is too large. It weighs the old versions of keys and
+// never subtracts revision numbers, so revisions that a restore has skipped count for nothing.
+
+// versionMemoryBytes is about what the index needs for an old version of a key and for its deletion, besides the name.
+const versionMemoryBytes = 64
+
+// weighted is an old version at a point of the history.
+type weighted struct{ revision, bytes int64 }
+
+// RevisionThatFrees returns the lowest revision at which a compaction frees this many bytes of [index.Usage.History], or
+// else all of them. It returns 0 if there is no history. It reads the index of all history.
+func (s *Store) RevisionThatFrees(bytes int64) int64 {
+	var versions []weighted
+	for old := range s.view.Load().index.OldStates() {
+		versions = append(versions, weighted{old.Obsolete, old.Bytes})
+	}
+	return endOfOldest(versions, bytes)
+}
+
+// RevisionThatLimitsMemory returns 0 while the old versions take at most limitBytes of memory. Otherwise it returns the
+// revision after which they take keepBytes. It reads the index of all history.
+//
+// A version counts at the revision that wrote it, not at the one that replaced it. So the deletion of many keys does not
+// move the result past that deletion: it has added no memory, and undo needs the revision before it.
+func (s *Store) RevisionThatLimitsMemory(limitBytes, keepBytes int64) int64 {
+	v := s.view.Load()
+	var versions []weighted
+	var total int64
+	for old := range v.index.OldStates() {
+		if old.Deleted || old.Written <= v.compact {
+			continue
+		}
+		bytes := int64(versionMemoryBytes + old.KeyBytes)
+		versions = append(versions, weighted{old.Written, bytes})
+		total += bytes
+	}
+
+	if total <= limitBytes {
+		return 0
+	}
+	return endOfOldest(versions, total-keepBytes)
+}
+
+// endOfOldest returns the revision up to which the versions have this many bytes, or else the last one. It sorts them.
+func endOfOldest(versions []weighted, bytes int64) (revision int64) {
+	slices.SortFunc(versions, func(a, b weighted) int { return cmp.Compare(a.revision, b.revision) })
+	for _, v := range versions {
+		revision = v.revision
+		if bytes -= v.bytes; bytes <= 0 {
+			break
+		}
+	}
+	return revision
+}
+
+// WrittenBytes returns about what all puts since the store was opened have taken in its file.
+func (c *Counts) WrittenBytes() int64 {
+	return int64(c.Puts.Load())*index.RecordBytes(0, 0) + int64(c.PutBytes.Load())
+}

@@ -1,0 +1,111 @@
+package kvcore_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/coordd/coordd/kvcore"
+)
+
+func applyEach(s *kvcore.Store, reqs ...proto.Message) {
+	for _, req := range reqs {
+		index, _ := s.Applied()
+		s.Apply(index+1, 1, []proto.Message{req})
+	}
+}
+
+// compactFully returns the bytes of history that a compaction has freed.
+func compactFully(s *kvcore.Store, revision int64) int64 {
+	before := s.TotalUsage().History
+	applyEach(s, &pb.CompactionRequest{Revision: revision})
+	for more := true; more; {
+		_, more = s.CompactStep(1000)
+	}
+	return before - s.TotalUsage().History
+}
+
+// TestRevisionThatFrees compares the prediction with what compactions free.
+func TestRevisionThatFrees(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	s := openMemory(t)
+	for range 100 {
+		for range 100 {
+			key := fmt.Appendf(nil, "%d", rng.IntN(500))
+			if rng.IntN(3) == 0 {
+				applyEach(s, &pb.DeleteRangeRequest{Key: key})
+			} else {
+				applyEach(s, &pb.PutRequest{Key: key, Value: make([]byte, rng.IntN(200))})
+			}
+		}
+
+		wanted := 1 + rng.Int64N(s.TotalUsage().History)
+		revision := s.RevisionThatFrees(wanted)
+		before := compactFully(s, revision-1)
+		if at := before + compactFully(s, revision); before >= wanted || at < wanted {
+			t.Fatalf("for %d bytes: revision %d frees %d, and the one before it %d", wanted, revision, at, before)
+		}
+	}
+}
+
+func TestDeletionOfManyKeysIsNotCompactedForItsMemory(t *testing.T) {
+	s := openMemory(t)
+	for i := range 1000 {
+		applyEach(s, &pb.PutRequest{Key: fmt.Appendf(nil, "k%d", i)})
+	}
+	if revision := s.RevisionThatLimitsMemory(1000, 0); revision != 0 {
+		t.Errorf("current keys are compacted at revision %d", revision)
+	}
+
+	source := s.Revision()
+	applyEach(s, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+	if revision := s.RevisionThatLimitsMemory(1000, 0); revision != source {
+		t.Errorf("deleted keys are compacted at revision %d, want %d", revision, source)
+	}
+}
+
+func TestCompactionOutpacesWrites(t *testing.T) {
+	const writesPerStep = 100
+	s := openMemory(t)
+	write := func(puts int) {
+		for range puts {
+			applyEach(s, &pb.PutRequest{Key: []byte("k")})
+		}
+	}
+	write(20 * writesPerStep)
+	applyEach(s, &pb.CompactionRequest{Revision: s.Revision()})
+
+	removed := 0
+	for removed == 0 {
+		removed, _ = s.CompactStep(10)
+	}
+	for more := true; more; {
+		write(writesPerStep)
+		if removed, more = s.CompactStep(10); more && removed <= writesPerStep {
+			t.Fatalf("a step removes %d records after %d writes", removed, writesPerStep)
+		}
+	}
+}
+
+func TestBusiestPrefix(t *testing.T) {
+	for overwritten, want := range map[string]string{
+		"":                                "",
+		"/a/x /b/x /b/y /c/x":             "/b/",
+		"/a/b/1/x /a/b/2/x /a/b/3/x /a/c": "/a/b/",
+		"counter counter /a/x":            "",
+		"a/x a/y counter":                 "a/",
+	} {
+		s := openMemory(t)
+		applyEach(s, &pb.PutRequest{Key: []byte("/large/x"), Value: make([]byte, 10_000)})
+		for key := range strings.FieldsSeq(overwritten) {
+			applyEach(s, &pb.PutRequest{Key: []byte(key)}, &pb.PutRequest{Key: []byte(key)})
+		}
+		if got := s.BusiestPrefix(); string(got) != want {
+			t.Errorf("%q: the busiest prefix is %q, want %q", overwritten, got, want)
+		}
+	}
+}
