@@ -25,8 +25,8 @@ func wantRetention(t *testing.T, m *cluster.Member, want string, args ...string)
 	}
 }
 
-// TestFullStoreRecoversByItself fills a cluster of --join with history. It keeps that while it is within the retention. After
-// that, writes continue without a command.
+// TestFullStoreRecoversByItself fills a cluster of --join with history. It keeps that while the retention is strict. With a
+// retention of a day, writes continue without another command.
 func TestFullStoreRecoversByItself(t *testing.T) {
 	t.Parallel()
 	c := harness.StartSpec(t, cluster.Spec{Size: 3, Join: 3, Plain: true, Flags: []string{"--quota-backend-bytes", "8388608"}})
@@ -34,6 +34,7 @@ func TestFullStoreRecoversByItself(t *testing.T) {
 	for _, m := range c.Members {
 		wantRetention(t, m, "Retention: 1d\n")
 	}
+	wantRetention(t, c.Members[0], "Retention: 1d1h\n", "25h")
 	first := harness.Put(t, client, "big", "first")
 	put := func() error {
 		_, err := client.Put(harness.Context(t), "big", strings.Repeat("v", 256<<10))
@@ -56,7 +57,7 @@ func TestFullStoreRecoversByItself(t *testing.T) {
 		t.Errorf("the full store has %q at revision %d", got.Kvs[0].Value, first)
 	}
 
-	wantRetention(t, c.Members[0], "Retention: 1s\n", "1s")
+	wantRetention(t, c.Members[0], "Retention: 1d\n", "1d")
 	harness.Await(t, "NOSPACE does not end", func() bool { return put() == nil })
 	harness.Await(t, "the history is not compacted", func() bool {
 		_, err := client.Get(harness.Context(t), "big", clientv3.WithRev(first))

@@ -3416,7 +3416,7 @@ func (x *SetRetentionRequest) GetSeconds() uint32 {
 
 type RetentionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// seconds is 0 if the retention is off.
+	// seconds is 0 if the retention is off. A retention of up to a day is an upper bound: see reach.
 	Seconds uint32 `protobuf:"varint,1,opt,name=seconds,proto3" json:"seconds,omitempty"`
 	// paused says why the retention compacts nothing now; empty if it does.
 	Paused string `protobuf:"bytes,2,opt,name=paused,proto3" json:"paused,omitempty"`
@@ -3427,7 +3427,9 @@ type RetentionResponse struct {
 	// without_room names the members for which the end of the alarm NOSPACE waits.
 	WithoutRoom []string `protobuf:"bytes,5,rep,name=without_room,json=withoutRoom,proto3" json:"without_room,omitempty"`
 	// earlier is no longer set.
-	Earlier       []string `protobuf:"bytes,6,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	Earlier []string `protobuf:"bytes,6,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	// reach is absent for earlier releases.
+	Reach         *HistoryReach `protobuf:"bytes,7,opt,name=reach,proto3" json:"reach,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3504,6 +3506,78 @@ func (x *RetentionResponse) GetEarlier() []string {
 	return nil
 }
 
+func (x *RetentionResponse) GetReach() *HistoryReach {
+	if x != nil {
+		return x.Reach
+	}
+	return nil
+}
+
+// HistoryReach says how far back the history can be read now.
+type HistoryReach struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// compact_revision is the oldest revision that can be read; 0 if the history is complete.
+	CompactRevision int64 `protobuf:"varint,1,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
+	// seconds is the age of that revision; absent if the history is complete, or the time is not known.
+	Seconds *int64 `protobuf:"varint,2,opt,name=seconds,proto3,oneof" json:"seconds,omitempty"`
+	// busiest_prefix has the largest part of the history. It is empty unless seconds is less than an hour, the caller may read
+	// all keys, and such a prefix exists.
+	BusiestPrefix []byte `protobuf:"bytes,3,opt,name=busiest_prefix,json=busiestPrefix,proto3" json:"busiest_prefix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryReach) Reset() {
+	*x = HistoryReach{}
+	mi := &file_coordv1_view_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryReach) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryReach) ProtoMessage() {}
+
+func (x *HistoryReach) ProtoReflect() protoreflect.Message {
+	mi := &file_coordv1_view_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryReach.ProtoReflect.Descriptor instead.
+func (*HistoryReach) Descriptor() ([]byte, []int) {
+	return file_coordv1_view_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *HistoryReach) GetCompactRevision() int64 {
+	if x != nil {
+		return x.CompactRevision
+	}
+	return 0
+}
+
+func (x *HistoryReach) GetSeconds() int64 {
+	if x != nil && x.Seconds != nil {
+		return *x.Seconds
+	}
+	return 0
+}
+
+func (x *HistoryReach) GetBusiestPrefix() []byte {
+	if x != nil {
+		return x.BusiestPrefix
+	}
+	return nil
+}
+
 // AutoCompaction has the flags --auto-compaction-mode and --auto-compaction-retention of a member.
 type AutoCompaction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3515,7 +3589,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_coordv1_view_proto_msgTypes[43]
+	mi := &file_coordv1_view_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3527,7 +3601,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[43]
+	mi := &file_coordv1_view_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3540,7 +3614,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{43}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AutoCompaction) GetMode() string {
@@ -3567,7 +3641,7 @@ type GetLoginRequest struct {
 
 func (x *GetLoginRequest) Reset() {
 	*x = GetLoginRequest{}
-	mi := &file_coordv1_view_proto_msgTypes[44]
+	mi := &file_coordv1_view_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3579,7 +3653,7 @@ func (x *GetLoginRequest) String() string {
 func (*GetLoginRequest) ProtoMessage() {}
 
 func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[44]
+	mi := &file_coordv1_view_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3592,7 +3666,7 @@ func (x *GetLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginRequest.ProtoReflect.Descriptor instead.
 func (*GetLoginRequest) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{44}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetLoginRequest) GetUser() string {
@@ -3619,7 +3693,7 @@ type GetLoginResponse struct {
 
 func (x *GetLoginResponse) Reset() {
 	*x = GetLoginResponse{}
-	mi := &file_coordv1_view_proto_msgTypes[45]
+	mi := &file_coordv1_view_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3631,7 +3705,7 @@ func (x *GetLoginResponse) String() string {
 func (*GetLoginResponse) ProtoMessage() {}
 
 func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coordv1_view_proto_msgTypes[45]
+	mi := &file_coordv1_view_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3644,7 +3718,7 @@ func (x *GetLoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoginResponse.ProtoReflect.Descriptor instead.
 func (*GetLoginResponse) Descriptor() ([]byte, []int) {
-	return file_coordv1_view_proto_rawDescGZIP(), []int{45}
+	return file_coordv1_view_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetLoginResponse) GetLogin() string {
@@ -3935,7 +4009,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x13SetRetentionRequest\x12\x1d\n" +
 	"\aseconds\x18\x01 \x01(\rH\x00R\aseconds\x88\x01\x01B\n" +
 	"\n" +
-	"\b_seconds\"\xbc\x02\n" +
+	"\b_seconds\"\xea\x02\n" +
 	"\x11RetentionResponse\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\tR\x06paused\x12B\n" +
@@ -3944,10 +4018,17 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"unanswered\x18\x04 \x03(\tR\n" +
 	"unanswered\x12!\n" +
 	"\fwithout_room\x18\x05 \x03(\tR\vwithoutRoom\x12\x18\n" +
-	"\aearlier\x18\x06 \x03(\tR\aearlier\x1aT\n" +
+	"\aearlier\x18\x06 \x03(\tR\aearlier\x12,\n" +
+	"\x05reach\x18\a \x01(\v2\x16.coord.v1.HistoryReachR\x05reach\x1aT\n" +
 	"\fMembersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
-	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"B\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"\x8b\x01\n" +
+	"\fHistoryReach\x12)\n" +
+	"\x10compact_revision\x18\x01 \x01(\x03R\x0fcompactRevision\x12\x1d\n" +
+	"\aseconds\x18\x02 \x01(\x03H\x00R\aseconds\x88\x01\x01\x12%\n" +
+	"\x0ebusiest_prefix\x18\x03 \x01(\fR\rbusiestPrefixB\n" +
+	"\n" +
+	"\b_seconds\"B\n" +
 	"\x0eAutoCompaction\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x1c\n" +
 	"\tretention\x18\x02 \x01(\tR\tretention\"A\n" +
@@ -4005,7 +4086,7 @@ func file_coordv1_view_proto_rawDescGZIP() []byte {
 }
 
 var file_coordv1_view_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_coordv1_view_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_coordv1_view_proto_goTypes = []any{
 	(Kind)(0),                           // 0: coord.v1.Kind
 	(*ObserveMembersRequest)(nil),       // 1: coord.v1.ObserveMembersRequest
@@ -4051,15 +4132,16 @@ var file_coordv1_view_proto_goTypes = []any{
 	(*GetRetentionRequest)(nil),         // 41: coord.v1.GetRetentionRequest
 	(*SetRetentionRequest)(nil),         // 42: coord.v1.SetRetentionRequest
 	(*RetentionResponse)(nil),           // 43: coord.v1.RetentionResponse
-	(*AutoCompaction)(nil),              // 44: coord.v1.AutoCompaction
-	(*GetLoginRequest)(nil),             // 45: coord.v1.GetLoginRequest
-	(*GetLoginResponse)(nil),            // 46: coord.v1.GetLoginResponse
-	nil,                                 // 47: coord.v1.MemberState.HeardFormatsEntry
-	nil,                                 // 48: coord.v1.MemberState.ReachesEntry
-	nil,                                 // 49: coord.v1.RetentionResponse.MembersEntry
-	(*etcdserverpb.StatusResponse)(nil), // 50: etcdserverpb.StatusResponse
-	(*etcdserverpb.AlarmMember)(nil),    // 51: etcdserverpb.AlarmMember
-	(*Place)(nil),                       // 52: coord.v1.Place
+	(*HistoryReach)(nil),                // 44: coord.v1.HistoryReach
+	(*AutoCompaction)(nil),              // 45: coord.v1.AutoCompaction
+	(*GetLoginRequest)(nil),             // 46: coord.v1.GetLoginRequest
+	(*GetLoginResponse)(nil),            // 47: coord.v1.GetLoginResponse
+	nil,                                 // 48: coord.v1.MemberState.HeardFormatsEntry
+	nil,                                 // 49: coord.v1.MemberState.ReachesEntry
+	nil,                                 // 50: coord.v1.RetentionResponse.MembersEntry
+	(*etcdserverpb.StatusResponse)(nil), // 51: etcdserverpb.StatusResponse
+	(*etcdserverpb.AlarmMember)(nil),    // 52: etcdserverpb.AlarmMember
+	(*Place)(nil),                       // 53: coord.v1.Place
 }
 var file_coordv1_view_proto_depIdxs = []int32{
 	4,  // 0: coord.v1.ObserveMembersResponse.members:type_name -> coord.v1.MemberView
@@ -4068,17 +4150,17 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	8,  // 3: coord.v1.Observer.secret:type_name -> coord.v1.SecretState
 	7,  // 4: coord.v1.Observer.disk:type_name -> coord.v1.DiskState
 	5,  // 5: coord.v1.MemberView.state:type_name -> coord.v1.MemberState
-	50, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
-	51, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
+	51, // 6: coord.v1.MemberState.status:type_name -> etcdserverpb.StatusResponse
+	52, // 7: coord.v1.MemberState.alarms:type_name -> etcdserverpb.AlarmMember
 	3,  // 8: coord.v1.MemberState.observers:type_name -> coord.v1.Observer
 	23, // 9: coord.v1.MemberState.plan:type_name -> coord.v1.VoterPlan
 	10, // 10: coord.v1.MemberState.contacts:type_name -> coord.v1.Contacts
-	47, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
+	48, // 11: coord.v1.MemberState.heard_formats:type_name -> coord.v1.MemberState.HeardFormatsEntry
 	9,  // 12: coord.v1.MemberState.backup:type_name -> coord.v1.BackupState
 	8,  // 13: coord.v1.MemberState.secret:type_name -> coord.v1.SecretState
-	44, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
+	45, // 14: coord.v1.MemberState.auto_compaction:type_name -> coord.v1.AutoCompaction
 	7,  // 15: coord.v1.MemberState.disk:type_name -> coord.v1.DiskState
-	48, // 16: coord.v1.MemberState.reaches:type_name -> coord.v1.MemberState.ReachesEntry
+	49, // 16: coord.v1.MemberState.reaches:type_name -> coord.v1.MemberState.ReachesEntry
 	6,  // 17: coord.v1.MemberState.certificates:type_name -> coord.v1.Validity
 	11, // 18: coord.v1.Contacts.machines:type_name -> coord.v1.Contact
 	18, // 19: coord.v1.KeepResponse.policy:type_name -> coord.v1.VoterPolicy
@@ -4089,47 +4171,48 @@ var file_coordv1_view_proto_depIdxs = []int32{
 	24, // 24: coord.v1.VoterPlan.members:type_name -> coord.v1.PlannedMember
 	27, // 25: coord.v1.ObservePlacesResponse.listings:type_name -> coord.v1.Listing
 	0,  // 26: coord.v1.Listing.kind:type_name -> coord.v1.Kind
-	52, // 27: coord.v1.Listing.places:type_name -> coord.v1.Place
+	53, // 27: coord.v1.Listing.places:type_name -> coord.v1.Place
 	28, // 28: coord.v1.Listing.share:type_name -> coord.v1.Share
 	29, // 29: coord.v1.Share.workers:type_name -> coord.v1.ShareWorker
 	34, // 30: coord.v1.ListJobsResponse.jobs:type_name -> coord.v1.Job
 	35, // 31: coord.v1.Job.runs:type_name -> coord.v1.JobRun
 	38, // 32: coord.v1.GetUsageResponse.folders:type_name -> coord.v1.Folder
-	49, // 33: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
-	44, // 34: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
-	1,  // 35: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
-	14, // 36: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
-	16, // 37: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
-	12, // 38: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
-	19, // 39: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
-	21, // 40: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
-	41, // 41: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
-	42, // 42: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
-	45, // 43: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
-	25, // 44: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
-	30, // 45: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
-	32, // 46: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
-	36, // 47: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
-	39, // 48: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
-	2,  // 49: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
-	15, // 50: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
-	17, // 51: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
-	13, // 52: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
-	20, // 53: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
-	22, // 54: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
-	43, // 55: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
-	43, // 56: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
-	46, // 57: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
-	26, // 58: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
-	31, // 59: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
-	33, // 60: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
-	37, // 61: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
-	40, // 62: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
-	49, // [49:63] is the sub-list for method output_type
-	35, // [35:49] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	50, // 33: coord.v1.RetentionResponse.members:type_name -> coord.v1.RetentionResponse.MembersEntry
+	44, // 34: coord.v1.RetentionResponse.reach:type_name -> coord.v1.HistoryReach
+	45, // 35: coord.v1.RetentionResponse.MembersEntry.value:type_name -> coord.v1.AutoCompaction
+	1,  // 36: coord.v1.Members.Observe:input_type -> coord.v1.ObserveMembersRequest
+	14, // 37: coord.v1.Members.MoveLeader:input_type -> coord.v1.MoveLeaderRequest
+	16, // 38: coord.v1.Members.Defragment:input_type -> coord.v1.DefragmentRequest
+	12, // 39: coord.v1.Freshness.Confirm:input_type -> coord.v1.ConfirmRequest
+	19, // 40: coord.v1.Voters.Keep:input_type -> coord.v1.KeepRequest
+	21, // 41: coord.v1.Voters.Plan:input_type -> coord.v1.PlanRequest
+	41, // 42: coord.v1.Retention.Get:input_type -> coord.v1.GetRetentionRequest
+	42, // 43: coord.v1.Retention.Set:input_type -> coord.v1.SetRetentionRequest
+	46, // 44: coord.v1.Users.GetLogin:input_type -> coord.v1.GetLoginRequest
+	25, // 45: coord.v1.Places.Observe:input_type -> coord.v1.ObservePlacesRequest
+	30, // 46: coord.v1.Places.Break:input_type -> coord.v1.BreakRequest
+	32, // 47: coord.v1.Jobs.List:input_type -> coord.v1.ListJobsRequest
+	36, // 48: coord.v1.Space.GetUsage:input_type -> coord.v1.GetUsageRequest
+	39, // 49: coord.v1.Space.Limit:input_type -> coord.v1.LimitRequest
+	2,  // 50: coord.v1.Members.Observe:output_type -> coord.v1.ObserveMembersResponse
+	15, // 51: coord.v1.Members.MoveLeader:output_type -> coord.v1.MoveLeaderResponse
+	17, // 52: coord.v1.Members.Defragment:output_type -> coord.v1.DefragmentResponse
+	13, // 53: coord.v1.Freshness.Confirm:output_type -> coord.v1.ConfirmResponse
+	20, // 54: coord.v1.Voters.Keep:output_type -> coord.v1.KeepResponse
+	22, // 55: coord.v1.Voters.Plan:output_type -> coord.v1.PlanResponse
+	43, // 56: coord.v1.Retention.Get:output_type -> coord.v1.RetentionResponse
+	43, // 57: coord.v1.Retention.Set:output_type -> coord.v1.RetentionResponse
+	47, // 58: coord.v1.Users.GetLogin:output_type -> coord.v1.GetLoginResponse
+	26, // 59: coord.v1.Places.Observe:output_type -> coord.v1.ObservePlacesResponse
+	31, // 60: coord.v1.Places.Break:output_type -> coord.v1.BreakResponse
+	33, // 61: coord.v1.Jobs.List:output_type -> coord.v1.ListJobsResponse
+	37, // 62: coord.v1.Space.GetUsage:output_type -> coord.v1.GetUsageResponse
+	40, // 63: coord.v1.Space.Limit:output_type -> coord.v1.LimitResponse
+	50, // [50:64] is the sub-list for method output_type
+	36, // [36:50] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_coordv1_view_proto_init() }
@@ -4143,13 +4226,14 @@ func file_coordv1_view_proto_init() {
 	file_coordv1_view_proto_msgTypes[26].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[38].OneofWrappers = []any{}
 	file_coordv1_view_proto_msgTypes[41].OneofWrappers = []any{}
+	file_coordv1_view_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordv1_view_proto_rawDesc), len(file_coordv1_view_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   49,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

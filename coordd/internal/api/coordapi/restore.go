@@ -10,7 +10,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
 )
@@ -173,7 +172,7 @@ func (b *restoreBatch) commit(ctx context.Context) error {
 		for _, w := range b.writes {
 			txn.Compare, txn.Success = append(txn.Compare, w.txn.Compare...), append(txn.Success, w.txn.Success...)
 		}
-		response, err := rpc.Propose[*pb.TxnResponse](ctx, b.server.Server, txn)
+		response, err := b.server.Undo(ctx, txn)
 		if err != nil {
 			return err
 		}

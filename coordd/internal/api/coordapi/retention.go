@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
+	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
@@ -21,7 +22,7 @@ func (s *retentionServer) Get(ctx context.Context, _ *coordv1.GetRetentionReques
 	if _, err := s.Prepare(ctx, &pb.StatusRequest{}, false); err != nil {
 		return nil, err
 	}
-	return s.describe(uint32(s.Store.Retention() / time.Second)), nil
+	return s.describe(ctx, uint32(s.Store.Retention() / time.Second)), nil
 }
 
 // Set proposes the change as a command of its own, as Keep does.
@@ -35,12 +36,12 @@ func (s *retentionServer) Set(ctx context.Context, r *coordv1.SetRetentionReques
 	if _, err := s.Node.ProposeTimed(ctx, &coordv1.SetRetentionRequest{Seconds: r.Seconds}, rpc.TimesOf(ctx)); err != nil {
 		return nil, err
 	}
-	return s.describe(r.GetSeconds()), nil
+	return s.describe(ctx, r.GetSeconds()), nil
 }
 
 // describe adds what else decides about the history.
-func (s *retentionServer) describe(seconds uint32) *coordv1.RetentionResponse {
-	response := &coordv1.RetentionResponse{Seconds: seconds, Members: map[string]*coordv1.AutoCompaction{}}
+func (s *retentionServer) describe(ctx context.Context, seconds uint32) *coordv1.RetentionResponse {
+	response := &coordv1.RetentionResponse{Seconds: seconds, Members: map[string]*coordv1.AutoCompaction{}, Reach: s.reach(ctx)}
 	if seconds > 0 {
 		response.Paused = s.WhyRetentionPaused()
 	}
@@ -56,4 +57,24 @@ func (s *retentionServer) describe(seconds uint32) *coordv1.RetentionResponse {
 		}
 	}
 	return response
+}
+
+// reach says how far back the history goes.
+func (s *retentionServer) reach(ctx context.Context) *coordv1.HistoryReach {
+	reach := &coordv1.HistoryReach{CompactRevision: max(s.Store.CompactRevision(), 0)}
+	millis, err := s.Store.TimeOf(reach.CompactRevision)
+	if reach.CompactRevision == 0 || err != nil {
+		return reach
+	}
+	reach.Seconds = new(max(s.Node.Time().UnixMilli()-millis, 0) / 1000)
+	if !reach.IsShort() {
+		return reach
+	}
+
+	// The name of a prefix is part of somebody's keys.
+	key, end := kvcore.PrefixRange(nil)
+	if _, _, err := s.Authorize(ctx, &pb.RangeRequest{Key: key, RangeEnd: end}); err == nil {
+		reach.BusiestPrefix = s.Store.BusiestPrefix()
+	}
+	return reach
 }

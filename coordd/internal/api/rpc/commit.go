@@ -87,10 +87,15 @@ func (s *Server) command(o *operation) (proto.Message, error) {
 		return r, nil
 	case *pb.CompactionRequest, *pb.AlarmRequest:
 	default:
-		if !o.users.Enabled() {
+		if !o.users.Enabled() && !o.undo {
 			return o.request, nil
 		}
 	}
+
 	r, err := coordpb.OnBehalf(o.by.User, o.by.Revision, o.request)
-	return &coordpb.Decoded{UserRequest: r, Request: o.request}, err
+	if err != nil {
+		return nil, err
+	}
+	r.Undo = o.undo
+	return &coordpb.Decoded{UserRequest: r, Request: o.request}, nil
 }

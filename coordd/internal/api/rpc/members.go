@@ -110,8 +110,7 @@ func (s *Server) MemberState() *coordv1.MemberState {
 		LimitUsePercent: uint32(min(math.Ceil(100*s.Quota.FullestLimit()), 100)), KnowsMirroredLocks: true, KnowsMirroredElections: true,
 		Reaches: s.reaches(),
 	}
-	usage, _ := s.Store.Usage(nil, 0)
-	state.HistoryBytes = &usage[0].History
+	state.HistoryBytes = new(s.Store.TotalUsage().History)
 	if s.Quota.Disks != nil {
 		state.Disk = s.Quota.Disks.Meter.State()
 	}

@@ -21,6 +21,8 @@ const (
 	// The reserve for history is this part of the quota, and at least minReserveBytes.
 	reserveDivisor  = 16
 	minReserveBytes = 4 << 20
+	// undoRoomDivisor says which part of the quota an undo leaves free.
+	undoRoomDivisor = 32
 )
 
 // Quota limits the size of a member's store. It refuses requests that would exceed the limit, and
@@ -58,6 +60,22 @@ func (q *Quota) AsMember() int64 { return cmp.Or(q.observed, q.Bytes) }
 func (q *Quota) Allows(req proto.Message) bool {
 	cost := kvcore.Cost(req)
 	return cost == 0 || q.allows(int64(cost))
+}
+
+// AllowsUndo reports whether a transaction of an undo leaves enough room. A full store would compact the history, from which
+// the rest of the undo reads.
+func (q *Quota) AllowsUndo(txn *pb.TxnRequest) bool {
+	cost, quota := int64(kvcore.Cost(txn)), q.AsMember()
+	if cost == 0 || quota < 0 {
+		return true
+	}
+	if !q.RetentionIsUpperBound() {
+		return true // then the alarm deletes nothing
+	}
+
+	_, inUse := q.Store.Size()
+	unflushed := 2 * int64(q.Store.Unflushed()) // a record can take twice its size in the file
+	return inUse+unflushed+cost < quota-quota/undoRoomDivisor && q.allows(cost)
 }
 
 // ReserveBytes returns how much history all users together may write from the reserve.

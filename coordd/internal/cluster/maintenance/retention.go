@@ -14,60 +14,108 @@ import (
 const (
 	// DefaultRetentionSeconds is the retention that a new cluster may get.
 	DefaultRetentionSeconds = 24 * 60 * 60
-	// retentionInterval is the time between two looks at the ages of the history, and at the alarm NOSPACE.
+	// retentionInterval is the shortest time between two compactions by age, and the time between two looks at the alarm NOSPACE.
 	retentionInterval = time.Second
-	// compactionsPerRetention limits how often the leader compacts.
+	// historyInterval is the time between two looks at the history. Fast writes can fill a small quota within seconds.
+	historyInterval = retentionInterval / 4
+	// compactionsPerRetention limits how often the leader compacts by age.
 	compactionsPerRetention = 100
+	// withheldPause follows a compaction that flags have cut short. What they keep ages slowly.
+	withheldPause = time.Minute
 )
 
-// Retention compacts the history that is older than the cluster's retention. Every member and observer counts the ages of
-// its history, so that a new leader knows them.
+// Retention compacts the history that is older than the cluster's retention, or that takes too much space: see [historySize].
+// Every member and observer counts the ages of its history, so that a new leader knows them.
 //
 // The leader proposes an ordinary compaction, which all releases know. So one that is decided can be applied just after the
 // retention was raised. It removes only what the earlier retention had given up before, as if it had come first.
 type Retention struct {
 	Member
+	// QuotaBytes is the quota of this member; negative: none.
+	QuotaBytes int64
 	// Members returns the state of all members.
 	Members func() *coordv1.ObserveMembersResponse
 	// Paused returns why the retention must not compact, or "".
 	Paused func() string
 
 	// Run owns these.
-	tried  time.Time                          // the last attempt to compact
-	paused string                             // the last answer of Paused
-	flags  map[uint64]*coordv1.AutoCompaction // the last that each member has reported
+	size     historySize
+	tried    time.Time                          // the last attempt to compact
+	withheld time.Time                          // the last attempt that flags have cut short
+	paused   string                             // the last answer of Paused
+	flags    map[uint64]*coordv1.AutoCompaction // the last that each member has reported
 }
 
 // Run runs until ctx ends.
 func (r *Retention) Run(ctx context.Context) {
 	r.flags = map[uint64]*coordv1.AutoCompaction{}
+	r.size = historySize{Member: r.Member, quotaBytes: r.QuotaBytes}
 	r.Store.AgeHistory(r.Now)
-	r.Repeat(ctx, retentionInterval, r.compact)
+	r.Repeat(ctx, historyInterval, r.check)
 }
 
-func (r *Retention) compact(ctx context.Context) {
-	revision := r.Store.AgeHistory(r.Now)
-	if revision == 0 || !r.Node.Status().IsLeader() || r.Now().Sub(r.tried) < r.Store.Retention()/compactionsPerRetention {
+// RetentionIsUpperBound reports whether the history may be compacted before it is as old as the retention. A retention
+// above the default is strict, because an operator has asked for that history.
+func (m *Member) RetentionIsUpperBound() bool {
+	retention := m.Store.Retention()
+	return retention > 0 && retention <= DefaultRetentionSeconds*time.Second
+}
+
+// check compacts if that is due.
+func (r *Retention) check(ctx context.Context) {
+	expired := r.Store.AgeHistory(r.Now)
+	r.size.observe()
+	if !r.Node.Status().IsLeader() || r.isPaused() {
 		return
 	}
-	r.tried = r.Now()
+
+	if r.Now().Sub(r.tried) < max(r.Store.Retention()/compactionsPerRetention, retentionInterval) {
+		expired = 0
+	}
+	var excess int64
+	if r.Now().Sub(r.withheld) >= withheldPause {
+		excess = r.size.excess()
+	}
+	if max(expired, excess) > 0 {
+		r.compact(ctx, expired, excess)
+	}
+}
+
+// isPaused logs each new reason.
+func (r *Retention) isPaused() bool {
 	why := r.Paused()
-	if why != "" && why != r.paused {
+	isNew := why != "" && why != r.paused
+	if isNew && r.Store.Retention() > 0 {
 		r.Logger.Warn("the retention compacts nothing for now", "reason", why)
 	}
-	if r.paused = why; why != "" {
-		return
+	r.paused = why
+	return why != ""
+}
+
+// compact removes the history up to the later of two revisions, as far as the newest settings permit that. expired is the end
+// of what is too old, and excess the end of what is too large.
+func (r *Retention) compact(ctx context.Context, expired, excess int64) {
+	r.tried = r.Now()
+	kept := r.keptByFlags()
+	if kept < excess {
+		r.withheld = r.Now()
 	}
-	revision = min(revision, r.keptByFlags())
+
 	// This member may not know the newest retention: it may lag, or be deposed.
 	if err := r.Node.ReadIndex(ctx); err != nil {
 		return
 	}
-	if revision = min(revision, r.Store.AgeHistory(r.Now)); revision <= max(r.Store.CompactRevision(), 0) {
+	expired = min(expired, r.Store.AgeHistory(r.Now))
+	if !r.RetentionIsUpperBound() {
+		excess = 0
+	}
+
+	revision := min(max(expired, excess), kept)
+	if revision <= max(r.Store.CompactRevision(), 0) {
 		return
 	}
 	if r.propose(ctx, &pb.CompactionRequest{Revision: revision}, "automatic compaction failed", "revision", revision) {
-		r.Logger.Info("automatic compaction", "revision", revision, "retention", r.Store.Retention())
+		r.Logger.Info("automatic compaction", "revision", revision, "retention", r.Store.Retention(), "early", revision > expired)
 	}
 }
 

@@ -44,7 +44,7 @@ func (r *Replica) maintenanceTasks() []func(context.Context) {
 		func(ctx context.Context) { self.Repeat(ctx, time.Second, r.checkFiles) },
 		func(ctx context.Context) { r.Quota.Disks.Run(ctx, r.services.Heard) },
 	}
-	retention := &maintenance.Retention{Member: self, Members: r.services.Members, Paused: r.services.WhyRetentionPaused}
+	retention := &maintenance.Retention{Member: self, QuotaBytes: r.Quota.AsMember(), Members: r.services.Members, Paused: r.services.WhyRetentionPaused}
 	all = append(all, retention.Run,
 		func(ctx context.Context) { r.Quota.MakeRoom(ctx, r.defragment) },
 		func(ctx context.Context) { self.DisarmNoSpace(ctx, r.services.Members) })
@@ -89,6 +89,8 @@ func (r *Replica) defragment(ctx context.Context) error {
 // Collectors returns the metrics of the background work and of observers.
 func (r *Replica) Collectors() []prometheus.Collector {
 	all := append(maintenance.Collectors(r.Quota, r.Comparer, r.stallTransfer, r.Voters),
+		maintenance.Gauge("coordd_history_compacts_early", r.compactsEarly,
+			"Whether the history is compacted before it fills the store: 1 with a retention of at most a day and without --auto-compaction-retention, otherwise 0."),
 		maintenance.Gauge("coordd_observers", func() int { return len(r.Observers.List()) },
 			"Number of observers that get their entries from this server, directly or from one another."),
 		maintenance.Gauge("coordd_other_clusters", func() int { return len(r.OtherClusters()) },
@@ -110,6 +112,14 @@ func (r *Replica) Collectors() []prometheus.Collector {
 		}, "Whether this observer is connected to a source: 1 or 0."),
 		maintenance.Gauge("coordd_observer_lag_entries", func() int64 { return max(0, int64(r.source.Newest()-r.Node.Status().Applied)) },
 			"Number of log entries that the source has applied and this observer has not."))
+}
+
+// compactsEarly is the value of a gauge.
+func (r *Replica) compactsEarly() int {
+	if r.Quota.RetentionIsUpperBound() && r.Compaction == nil {
+		return 1
+	}
+	return 0
 }
 
 // keepVoters keeps the wanted voters until ctx ends.

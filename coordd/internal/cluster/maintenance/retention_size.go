@@ -1,0 +1,121 @@
+package maintenance
+
+// Each divisor names a part of the quota.
+const (
+	// Old versions may take this part of the quota in memory, and of the default quota at least: 32 MiB.
+	historyMemoryDivisor = 64
+	// A file with less than this part free is nearly full.
+	nearlyFullDivisor = 4
+	// History is worth giving up for the file if it takes more than this part.
+	minHistoryDivisor = 16
+	// Puts must have added this part to a nearly full file before it counts as growing.
+	minPutsDivisor = 64
+	// One compaction frees at most this part, and at most half of the history. During the alarm NOSPACE, this part must be free.
+	freedDivisor = 8
+)
+
+// historySize finds the oldest part of a history that takes too much memory, or too much of the file. It applies while the
+// retention is an upper bound.
+//
+// Without the alarm NOSPACE, only new puts make a history too large. A deletion does not: it turns keys into history, which
+// undo needs. The writes of an undo do not either: each one starts the measurement of growth again.
+type historySize struct {
+	Member
+	quotaBytes int64 // negative: none
+
+	now   fileSize // at the last observe
+	undos uint64   // kvcore.Counts.Undos at the last observe
+
+	memoryCheckedAt int64     // now.written when the memory was last added up
+	crowdedSince    *fileSize // from which a file that is nearly full of history grows; nil for any other file
+}
+
+// fileSize is a measurement of the store, in bytes.
+type fileSize struct {
+	inUse   int64 // free pages do not count, because new writes reuse them
+	written int64 // see kvcore.Counts.WrittenBytes
+}
+
+// observe measures the store. Call it at short intervals, also on followers.
+func (h *historySize) observe() {
+	// The file comes first, so that the puts that have filled it do not also count as its growth.
+	_, h.now.inUse = h.Store.Size()
+	isCrowded := h.isCrowded()
+	counts := h.Store.Counts()
+	h.now.written = counts.WrittenBytes()
+	undos := counts.Undos.Load()
+
+	switch {
+	case undos != h.undos, !h.Node.Status().IsLeader():
+		h.undos, h.memoryCheckedAt, h.crowdedSince = undos, h.now.written, nil
+	case !isCrowded:
+		h.crowdedSince = nil
+	case h.crowdedSince == nil, h.now.inUse < h.crowdedSince.inUse:
+		h.crowdedSince = new(h.now)
+	}
+}
+
+// isCrowded reports whether the file is nearly full, and history is a real part of it.
+func (h *historySize) isCrowded() bool {
+	isNearlyFull := h.quotaBytes > 0 && h.now.inUse > h.quotaBytes-h.quotaBytes/nearlyFullDivisor
+	return isNearlyFull && h.Store.TotalUsage().History > h.quotaBytes/minHistoryDivisor
+}
+
+// excess returns the revision at which to compact now, or 0.
+func (h *historySize) excess() (revision int64) {
+	// Until the records of a compaction are removed, the store looks as full as before.
+	if !h.RetentionIsUpperBound() || h.Store.IsCompacting() {
+		return 0
+	}
+	return max(h.excessInMemory(), h.excessInFile())
+}
+
+// excessInMemory reads the whole index of the history, so it waits until puts can have added a quarter of the limit.
+func (h *historySize) excessInMemory() (revision int64) {
+	limit := max(h.quotaBytes, DefaultQuotaBytes) / historyMemoryDivisor
+	quarter := limit / 4
+	if h.now.written-h.memoryCheckedAt < quarter {
+		return 0
+	}
+
+	h.memoryCheckedAt = h.now.written
+	return h.Store.RevisionThatLimitsMemory(limit, limit-quarter)
+}
+
+func (h *historySize) excessInFile() (revision int64) {
+	if !h.isGrowing() && !h.blocksEndOfAlarm() {
+		return 0
+	}
+
+	h.crowdedSince = nil
+	return h.Store.RevisionThatFrees(min(h.quotaBytes/freedDivisor, h.Store.TotalUsage().History/2))
+}
+
+// isGrowing reports whether a crowded file has used up a quarter of its remaining room, and not only through deletions.
+func (h *historySize) isGrowing() bool {
+	from := h.crowdedSince
+	if from == nil {
+		return false
+	}
+	hasGrown := h.now.inUse-from.inUse > (h.quotaBytes-from.inUse)/4
+	return hasGrown && h.now.written-from.written > h.quotaBytes/minPutsDivisor
+}
+
+// blocksEndOfAlarm reports whether a quota has raised the alarm NOSPACE, and only the history keeps it from ending.
+func (h *historySize) blocksEndOfAlarm() bool {
+	if h.quotaBytes < 0 || len(h.endsByItself()) == 0 {
+		return false
+	}
+
+	// A defragmentation leaves some free pages, which count against the quota too.
+	const maxSlackBytes = 10 << 20
+	slack := min(maxSlackBytes, h.quotaBytes/4)
+	usage := h.Store.TotalUsage()
+	if usage.History == 0 || h.now.inUse+slack < h.quotaBytes-h.quotaBytes/freedDivisor {
+		return false
+	}
+
+	// The index does not know the overhead of pages, so it gives only the proportion.
+	currentKeys := float64(h.now.inUse) * float64(usage.Bytes) / float64(usage.Bytes+usage.History)
+	return int64(currentKeys) < h.quotaBytes-h.quotaBytes/roomDivisor
+}
