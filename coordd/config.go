@@ -155,6 +155,7 @@ func Defaults() Config {
 		PreVote:                     true,
 		AutoCompactionMode:          "periodic",
 		AutoCompactionRetention:     "0",
+		DefaultRetention:            true,
 		CompactionBatchLimit:        200,
 		CompactHashCheckTime:        time.Minute,
 		ChainCheckTime:              5 * time.Second,

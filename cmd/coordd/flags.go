@@ -142,8 +142,8 @@ func bindStore(f *pflag.FlagSet, cfg *settings) {
 	f.Int64Var(&cfg.QuotaBackendBytes, "quota-backend-bytes", cfg.QuotaBackendBytes, "maximum size of the store, after which writes are refused; 0: 2 GiB, negative: no limit")
 	f.StringVar(&cfg.AutoCompactionMode, "auto-compaction-mode", cfg.AutoCompactionMode, "periodic or revision")
 	f.StringVar(&cfg.AutoCompactionRetention, "auto-compaction-retention", cfg.AutoCompactionRetention, "history to keep: hours, a duration, or a number of revisions; 0: all. If the cluster has a 'coordctl retention', the longest of all settings counts, and 0 does not")
-	f.BoolVar(&cfg.DefaultRetention, "default-retention", false, "if this member starts a new cluster, give that a 'coordctl retention' of 24 hours; on with --join; "+
-		"off with --auto-compaction-retention, and without --join also with --initial-cluster, its -state or -token")
+	f.BoolVar(&cfg.DefaultRetention, "default-retention", cfg.DefaultRetention, "if this member starts a new cluster, give that a 'coordctl retention' of 24 hours; "+
+		"--initial-cluster and --auto-compaction-retention turn it off")
 	f.IntVar(&cfg.CompactionBatchLimit, "compaction-batch-limit", cfg.CompactionBatchLimit, "revisions that a compaction removes in one step; large compactions use more")
 	f.DurationVar(&cfg.CorruptCheckTime, "corrupt-check-time", cfg.CorruptCheckTime, "time between comparisons of all members' stores; 0: never")
 	f.DurationVar(&cfg.CompactHashCheckTime, "compact-hash-check-time", cfg.CompactHashCheckTime, "time between comparisons of the hashes that members compute at compactions")

@@ -151,17 +151,17 @@ func TestRepeatedJoinAddsUp(t *testing.T) {
 
 // TestWhichNewClustersGetARetention: those of --join and of the unit, unless etcd's flags describe them.
 func TestWhichNewClustersGetARetention(t *testing.T) {
-	const unit = "--default-retention "
 	for args, want := range map[string]bool{
-		"":                                       false,
+		"":                                       true,
 		"--join=a":                               true,
+		"--initial-cluster-state=new":            true,
+		"--initial-cluster-token=x":              true,
+		"--default-retention=false":              false,
 		"--join=a --default-retention=false":     false,
 		"--join=a --auto-compaction-retention=0": false,
-		unit + "--name=a":                        true,
-		unit + "--auto-compaction-retention=72":  false,
-		unit + "--initial-cluster=a=http://a:1":  false,
-		unit + "--initial-cluster-state=new":     false,
-		unit + "--initial-cluster-token=x":       false,
+		"--auto-compaction-retention=72":         false,
+		"--initial-cluster=a=http://a:1":         false,
+		"--default-retention --initial-cluster=a=http://a:1": false,
 	} {
 		cfg, f := settings{Config: coordd.Defaults()}, pflag.NewFlagSet("coordd", pflag.ContinueOnError)
 		bindFlags(f, &cfg)

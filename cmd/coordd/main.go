@@ -288,20 +288,10 @@ func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
 	if len(cfg.Join) > 0 {
 		clearJoinDefaults(flags, &cfg.Config)
 	}
-	cfg.DefaultRetention = wantsRetention(flags, &cfg.Config)
-	return unknown, nil
-}
-
-// wantsRetention reports whether a new cluster gets a retention. One that is described by etcd's flags keeps its history as
-// etcd would, although the unit sets --default-retention for all.
-func wantsRetention(flags *pflag.FlagSet, cfg *coordd.Config) bool {
-	switch {
-	case flags.Changed("auto-compaction-retention"):
-		return false
-	case len(cfg.Join) > 0:
-		return cfg.DefaultRetention || !flags.Changed("default-retention")
+	if flags.Changed("initial-cluster") || flags.Changed("auto-compaction-retention") {
+		cfg.DefaultRetention = false // such a cluster keeps its history as etcd would
 	}
-	return cfg.DefaultRetention && !slices.ContainsFunc([]string{"initial-cluster", "initial-cluster-state", "initial-cluster-token"}, flags.Changed)
+	return unknown, nil
 }
 
 // doubleDashes replaces -name by --name if that is a flag, because etcd accepts both.
