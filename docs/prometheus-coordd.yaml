@@ -133,6 +133,7 @@ groups:
           (etcd_mvcc_db_total_size_in_use_in_bytes > (etcd_server_quota_backend_bytes > 0) / 2
           or predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes[1h], 86400) > (etcd_server_quota_backend_bytes > 0))
           and changes(etcd_debugging_mvcc_current_revision[2h]) > 0 and changes(etcd_debugging_mvcc_compact_revision[2h]) == 0
+          unless coordd_history_compacts_early == 1
         for: 15m
         labels: {severity: warning}
         annotations:

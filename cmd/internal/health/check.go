@@ -63,7 +63,8 @@ type facts struct {
 	services fact[visible[services.Service]]
 	fleet    fact[*overview.Overview]
 	claims   fact[[]slots.MemberClaim]
-	limits   []*coordv1.Folder // nil unless the user may read all keys
+	limits   []*coordv1.Folder     // nil unless the user may read all keys
+	reach    *coordv1.HistoryReach // nil if it is not known
 }
 
 // fact is an answer, or why there is none.
@@ -111,6 +112,7 @@ func (f *facts) read(ctx context.Context, routes []*route, locksmithPrefix strin
 		f.secrets = factOf(report, report.AskCluster(ctx, c))
 	})
 	reading.Go(func() { f.limits = readLimits(ctx, member) })
+	reading.Go(func() { f.reach = readReach(ctx, member) })
 	reading.Go(func() { f.locks = factOf(readLocks(ctx, member)) })
 	reading.Go(func() { f.jobs = factOf(readVisible(ctx, c, recipes.DefaultLockPrefix, recipes.ListJobs)) })
 	reading.Go(func() { f.services = factOf(readVisible(ctx, c, recipes.DefaultElectionPrefix, services.List)) })

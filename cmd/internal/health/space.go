@@ -41,6 +41,9 @@ func judgeSpace(f *facts, found *findings) (State, string) {
 	if quota := statusOf(largest).GetDbSizeQuota(); quota > 0 {
 		summary += " of " + human.Size(quota)
 	}
+	if f.reach != nil {
+		summary += "; the history " + DescribeReach(f.reach)
+	}
 	if view.isEtcd {
 		return Unknown, summary + "; etcd does not tell its disks"
 	}

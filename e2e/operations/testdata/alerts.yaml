@@ -163,6 +163,12 @@ tests:
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="compacted"}', values: '600000+1x30'}
       - {series: 'etcd_debugging_mvcc_current_revision{instance="compacted"}', values: '9+1x30'}
       - {series: 'etcd_debugging_mvcc_compact_revision{instance="compacted"}', values: '1+1x30'}
+      - {series: 'coordd_history_compacts_early{instance="fast"}', values: '0x30'}
+      - {series: 'etcd_server_quota_backend_bytes{instance="early"}', values: '1000000x30'}
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="early"}', values: '600000+1000x30'}
+      - {series: 'etcd_debugging_mvcc_current_revision{instance="early"}', values: '1+1x30'}
+      - {series: 'etcd_debugging_mvcc_compact_revision{instance="early"}', values: '-1x30'}
+      - {series: 'coordd_history_compacts_early{instance="early"}', values: '1x30'}
       - {series: 'etcd_server_quota_backend_bytes{instance="quiet"}', values: '1000000x30'}
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{instance="quiet"}', values: '600000x30'}
       - {series: 'etcd_debugging_mvcc_current_revision{instance="quiet"}', values: '9x30'}

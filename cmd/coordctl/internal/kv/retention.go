@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/cli"
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
+	"github.com/coordd/coordd/cmd/internal/health"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
@@ -24,8 +25,11 @@ var retentionCommand = cli.Command{
 	Long: `Show or set how long the cluster keeps history. The leader compacts what is older; the current value of each key stays.
 A shorter retention deletes history within moments, and that cannot be undone.
 
+A retention of up to a day is an upper bound: the leader compacts sooner when the history takes too much memory or fills the
+store. The output says how far back the history really reaches. A longer retention, such as 25h, is kept even in a full store.
+
 Only the time counts in which members run with a retention, so the history that exists when you turn it on stays that long.
-A longer --auto-compaction-retention of a member counts too; while that member is down, only if the leader remembers it.
+What --auto-compaction-retention of a member keeps is never compacted; while that member is down, only if the leader remembers it.
 'coordctl compaction' works regardless. Setting the retention and compacting need role root.
 
 With a retention, the alarm NOSPACE ends when every member has a tenth of its quota free, also if you have raised it by hand.`,
@@ -87,6 +91,12 @@ func writeRetention(t *output.Text, now *coordv1.RetentionResponse) {
 	default:
 		t.Line("Retention: off. The history grows until a client compacts it. To keep one day: coordctl retention 1d")
 	}
+	if reach := now.GetReach(); reach != nil {
+		t.Field("CompactRevision", reach.GetCompactRevision())
+		t.Field("ReachSeconds", reach.GetSeconds())
+		t.Quoted("BusiestPrefix", t.BytesOf(reach.GetBusiestPrefix()))
+		t.Linef("The history %s.", health.DescribeReach(reach))
+	}
 	if now.GetPaused() != "" {
 		t.Linef("Paused: %s", now.GetPaused())
 	}
@@ -115,7 +125,7 @@ func wayToRoom(now *coordv1.RetentionResponse, name string) string {
 	case now.GetPaused() != "":
 		return "has a tenth of its quota free. End the pause first: the retention frees nothing during it"
 	}
-	return "has a tenth of its quota free. By itself, it frees history that neither the retention nor a member's flag keeps, and " +
-		"defragments; another coordctl defrag can gain some MiB. If that is too late or too little, raise --quota-backend-bytes, " +
+	return "has a tenth of its quota free. By itself, it frees history that neither a retention of more than a day nor a member's flag " +
+		"keeps, and defragments; another coordctl defrag can gain some MiB. If that is too late or too little, raise --quota-backend-bytes, " +
 		"or delete unneeded keys and then give up history: coordctl compaction REVISION"
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"strconv"
 	"text/tabwriter"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/exit"
 	"github.com/coordd/coordd/cmd/coordctl/internal/output"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -88,9 +90,18 @@ those of a queue's consumer, can exceed limits by a small reserve.`,
 					return output.Result{}, explainSpaceError(err)
 				}
 			}
+			if size > 0 && coversRecipes(r.Arg(0)) {
+				r.Notef("Warning: --bytes also limits the history that released locks leave, and reaching it starts no compaction. " +
+					"Frequent locks can then be refused until the history expires. To avoid that, use --keys with --bytes 0.")
+			}
 			return usageOf(r, &coordv1.GetUsageRequest{Prefix: set.Prefix, Limited: true})
 		},
 	}
+}
+
+// coversRecipes reports whether a prefix has keys of locks, elections or other recipes.
+func coversRecipes(prefix string) bool {
+	return strings.HasPrefix(prefix, reserved.Recipes) || strings.HasPrefix(reserved.Recipes, prefix)
 }
 
 // parseLimitBytes reads the value of --bytes. Scripts rely on the English reading of 1,500MB and 1.500GB, so that stays with a
