@@ -100,7 +100,15 @@ func winnerIn(resp *clientv3.TxnResponse) (w winner) {
 func (w winner) leads() bool { return w.kv != nil && !w.about.Pending && !w.about.BothLayouts }
 
 // readEitherLeader reads the leader of an election in both layouts.
-func (e *Election) readEitherLeader(ctx context.Context, what string) (leaderView, error) {
+func (e *Election) readEitherLeader(ctx context.Context, what string) (now leaderView, err error) {
+	err = txn.RestartIfCompacted(func() (err error) {
+		now, err = e.readEitherLeaderOnce(ctx, what)
+		return err
+	})
+	return now, err
+}
+
+func (e *Election) readEitherLeaderOnce(ctx context.Context, what string) (leaderView, error) {
 	path := keys.EtcdPath(e.name())
 	resp, err := e.query(ctx, what, clientv3.OpGet(e.leaders, clientv3.WithPrefix()), clientv3.OpGet(path, clientv3.WithFirstCreate()...))
 	if err != nil {

@@ -130,8 +130,7 @@ func kindOfContender(ctx context.Context, s *Session, kv *mvccpb.KeyValue) (cont
 		return leftoverMirror, nil
 	}
 
-	history := txn.Txn{Then: []clientv3.Op{clientv3.OpGet(key, clientv3.WithRev(kv.CreateRevision))}}
-	then, _, err := s.store.persistent()(ctx, history) // read would repeat the request after ErrCompacted
+	then, err := s.store.read(ctx, clientv3.OpGet(key, clientv3.WithRev(kv.CreateRevision)))
 	if storeerr.Is(err, rpctypes.ErrCompacted) {
 		return foreignContender, nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/coordd/coordd/recipes/internal/keys"
 	"github.com/coordd/coordd/recipes/internal/places"
 	"github.com/coordd/coordd/recipes/internal/slotset"
+	"github.com/coordd/coordd/recipes/internal/txn"
 )
 
 // State is for telling the phases of an acquisition apart, in a [Place] or an [Event].
@@ -58,7 +59,15 @@ func (l *lock) Places(ctx context.Context) (found []Place, err error) {
 func (p acquirable) Places(ctx context.Context) ([]Place, error) { return p.readPlaces(ctx, "") }
 
 // readPlaces reads the holders and waiters. Unless mirrorPath is "", it also reads those in that queue of etcd's locks.
-func (p acquirable) readPlaces(ctx context.Context, mirrorPath string) ([]Place, error) {
+func (p acquirable) readPlaces(ctx context.Context, mirrorPath string) (found []Place, err error) {
+	err = txn.RestartIfCompacted(func() (err error) {
+		found, err = p.readPlacesOnce(ctx, mirrorPath)
+		return err
+	})
+	return found, err
+}
+
+func (p acquirable) readPlacesOnce(ctx context.Context, mirrorPath string) ([]Place, error) {
 	if p.err != nil {
 		return nil, p.err
 	}

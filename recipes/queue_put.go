@@ -19,6 +19,9 @@ import (
 // Put appends an item of at most MaxValueBytes, with one commit and at most one read, and returns its name in the queue. It retries
 // transient failures until ctx ends, and puts the item only once. After ErrInDoubt, and when ctx ends, the item may have been put.
 //
+// Put returns ErrInDoubt if a reply is lost and the store compacts its history before Put has found out what happened. A busy
+// store compacts early, so its history can be shorter than a minute. Put the item again only if it may be delivered twice.
+//
 // Calls with the same client queue inside the process, and up to 50 of them share one commit. Separate processes race for the
 // end of the queue, and back off when they lose.
 func (q *Queue) Put(ctx context.Context, value []byte) (item string, err error) {

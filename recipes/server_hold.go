@@ -81,6 +81,14 @@ func (r *RemoteHold) Standing(ctx context.Context) (s Standing, lease clientv3.L
 // check returns the token's standing and, if that is Current, the holder's place. Its key may be older than the token:
 // after an upgrade and a downgrade, the holder has the key with which it first acquired the lock for reading.
 func (r *RemoteHold) check(ctx context.Context) (s Standing, held places.Place, err error) {
+	err = txn.RestartIfCompacted(func() (err error) {
+		s, held, err = r.checkOnce(ctx)
+		return err
+	})
+	return s, held, err
+}
+
+func (r *RemoteHold) checkOnce(ctx context.Context) (s Standing, held places.Place, err error) {
 	ops := []clientv3.Op{clientv3.OpGet(r.key), clientv3.OpGet(EpochKey)}
 	if r.queue != "" {
 		ops = append(ops, clientv3.OpGet(r.queue, append(clientv3.WithFirstCreate(), clientv3.WithKeysOnly())...))

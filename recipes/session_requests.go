@@ -119,6 +119,9 @@ func (r *requester) repeat(ctx context.Context, step func(context.Context) error
 		if err == nil || storeerr.IsPermanent(err) || isDefinite(err) {
 			return err
 		}
+		if storeerr.Is(err, rpctypes.ErrCompacted) { // only the caller can choose a later revision
+			return err
+		}
 
 		backoff = nextBackoff(backoff, err)
 		if err := r.pauseAfter(ctx, backoff, err); err != nil {

@@ -37,7 +37,12 @@ type WorkerShare struct {
 // so without any, the state has no shards. The user must be allowed to read the locks below "<name>/".
 func ReadShare(ctx context.Context, kv clientv3.KV, name string) (ShareState, error) {
 	state := ShareState{Name: name, Workers: []WorkerShare{}, Unowned: []int{}}
-	kvs, shards, err := readShareKeys(ctx, txn.NewReads(kv), name)
+	var kvs []*mvccpb.KeyValue
+	var shards int
+	err := txn.RestartIfCompacted(func() (err error) {
+		kvs, shards, err = readShareKeys(ctx, txn.NewReads(kv), name)
+		return err
+	})
 	if err != nil {
 		return state, fmt.Errorf("recipes: read the shards of %q: %w", name, err)
 	}

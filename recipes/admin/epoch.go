@@ -39,12 +39,7 @@ func BumpEpoch(ctx context.Context, kv clientv3.KV) (uint64, error) {
 	}
 
 	// A namespace has its own epoch, below its prefix.
-	var below []string
-	_, err = scan.EachKey(ctx, kv, "\x00", 0, func(kv *mvccpb.KeyValue) {
-		if namespace, ok := strings.CutSuffix(string(kv.Key), recipes.EpochKey); ok && namespace != "" {
-			below = append(below, string(kv.Key))
-		}
-	}, clientv3.WithRange("\x00"), clientv3.WithKeysOnly(), clientv3.WithLimit(epochScanPage))
+	below, err := epochsOfNamespaces(ctx, kv)
 	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return 0, fmt.Errorf("recipes: look for the epochs of namespaces: %w", err)
 	}
@@ -59,6 +54,25 @@ func BumpEpoch(ctx context.Context, kv clientv3.KV) (uint64, error) {
 
 // epochScanPage is how many keys BumpEpoch lists in one request.
 const epochScanPage = 10_000
+
+// epochsOfNamespaces returns the keys of the namespaces' epochs. It needs no snapshot, so after a compaction it continues at
+// the present revision.
+func epochsOfNamespaces(ctx context.Context, kv clientv3.KV) (found []string, err error) {
+	var last string
+	visit := func(kv *mvccpb.KeyValue) {
+		last = string(kv.Key)
+		if namespace, ok := strings.CutSuffix(last, recipes.EpochKey); ok && namespace != "" {
+			found = append(found, last)
+		}
+	}
+
+	for {
+		_, err := scan.EachKey(ctx, kv, last+"\x00", 0, visit, clientv3.WithRange("\x00"), clientv3.WithKeysOnly(), clientv3.WithLimit(epochScanPage))
+		if !storeerr.Is(err, rpctypes.ErrCompacted) {
+			return found, err
+		}
+	}
+}
 
 func raiseEpoch(ctx context.Context, kv clientv3.KV, key string) (uint64, error) {
 	for {

@@ -151,12 +151,16 @@ func List(ctx context.Context, kv clientv3.KV, prefix string) ([]Listing, error)
 	return exportListings(found), err
 }
 
-func (r lister) list(ctx context.Context, prefix string) ([]listing, error) {
-	kvs, revision, err := r.KeysBelow(ctx, prefix)
-	if err != nil {
-		return nil, err
-	}
-	return confirmed(ctx, r.KV, listings(prefix, kvs, nil), revision)
+func (r lister) list(ctx context.Context, prefix string) (all []listing, err error) {
+	err = txn.RestartIfCompacted(func() error {
+		kvs, revision, err := r.KeysBelow(ctx, prefix)
+		if err != nil {
+			return err
+		}
+		all, err = confirmed(ctx, r.KV, listings(prefix, kvs, nil), revision)
+		return err
+	})
+	return all, err
 }
 
 // confirmed returns the listings after places.ConfirmHolders.

@@ -25,11 +25,21 @@ import (
 //
 // In etcd's layout a lock's key can have any name, so listLocks finds these keys by their leases. It omits locks whose lease
 // has keys that the user may not read. Of other keys it reads only the names of those that a lock may wait for.
-func (r lister) listLocks(ctx context.Context, leases clientv3.Lease) ([]listing, error) {
+func (r lister) listLocks(ctx context.Context, leases clientv3.Lease) (all []listing, err error) {
 	etcdKeys, err := r.etcdKeys(ctx, leases)
 	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, fmt.Errorf("recipes: find the locks in etcd's layout: %w", err)
 	}
+
+	err = txn.RestartIfCompacted(func() (err error) {
+		all, err = r.readLocks(ctx, etcdKeys)
+		return err
+	})
+	return all, err
+}
+
+// readLocks reads the locks of recipes and those that have one of etcdKeys, as of one revision.
+func (r lister) readLocks(ctx context.Context, etcdKeys []string) ([]listing, error) {
 	kvs, revision, err := r.KeysBelow(ctx, recipes.DefaultLockPrefix)
 	if err != nil {
 		return nil, err

@@ -93,6 +93,14 @@ func Covers(parts []string, prefix, name string) bool {
 
 // Prefixes reads the keys with some prefixes, at one revision.
 func Prefixes(ctx context.Context, kv clientv3.KV, prefixes ...string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
+	err = txn.RestartIfCompacted(func() (err error) {
+		kvs, revision, err = prefixesOnce(ctx, kv, prefixes)
+		return err
+	})
+	return kvs, revision, err
+}
+
+func prefixesOnce(ctx context.Context, kv clientv3.KV, prefixes []string) (kvs []*mvccpb.KeyValue, revision int64, err error) {
 	if len(prefixes) == 0 {
 		return nil, 0, nil
 	}

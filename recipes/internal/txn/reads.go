@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/internal/hedging"
 )
 
@@ -50,6 +52,20 @@ func HedgeRead[T any](ctx context.Context, h *Reads, read func(context.Context) 
 		}
 		return answer, err
 	})
+}
+
+// maxRestarts bounds RestartIfCompacted, because reads that take longer than the store keeps its history never succeed.
+const maxRestarts = 3
+
+// RestartIfCompacted calls read, which reads the present and then more at that revision. It calls read again if the store
+// has compacted the revision in between.
+func RestartIfCompacted(read func() error) error {
+	for restarts := 0; ; restarts++ {
+		err := read()
+		if !storeerr.Is(err, rpctypes.ErrCompacted) || restarts == maxRestarts {
+			return err
+		}
+	}
 }
 
 // MaxOps bounds our transactions. It is below the 128 operations that a store accepts in a transaction by default.
