@@ -197,6 +197,12 @@ func chargeSemaphores(f *expectedCost) {
 	var h *Hold
 	f.charge("`Acquire`, first use of the semaphore", 2, 1, into(ctx, &h, acquire(s, 2)))
 	f.unlock(h)
+	another := func(limit int64) *Semaphore {
+		return NewSemaphore(f.session, "raised", &SemaphoreOptions{Prefix: f.semaphores(), Limit: limit})
+	}
+	f.unlock(f.mustHold(another(1).Acquire(ctx, 1)))
+	f.charge("`Acquire`, to raise the limit", 3, 2, into(ctx, &h, acquire(another(2), 1)))
+	f.unlock(h)
 	f.charge("`Acquire`, nobody holds", 1, 0, into(ctx, &h, acquire(s, 1)))
 	for range 2 { // then the session leaves out the fast path three times
 		f.unlock(f.mustHold(s.Acquire(ctx, 1)))

@@ -29,8 +29,9 @@ type SemaphoreOptions struct {
 	Reason string
 	// Attempt names the acquisition; see MutexOptions.Attempt.
 	Attempt string
-	// Limit, 1 to MaxLimit, is stored if the semaphore has no limit yet. It never raises the stored limit. If it is
-	// lower, the caller waits until the slots in use and its weight fit within it, unless SetLimit has stored the limit.
+	// Limit, 1 to MaxLimit, is stored if the semaphore has no limit yet. A higher one raises the stored limit if the
+	// acquisition finds that nobody holds, waits or is in a lock delay. With a lower one, the caller waits until the slots in
+	// use and its weight fit within it. Neither applies once SetLimit has stored the limit.
 	// SessionOptions.Warn and Notify report a difference. Without any limit, acquisitions return ErrNoLimit.
 	Limit int64
 }
@@ -63,8 +64,8 @@ func NewSemaphore(s *Session, name string, o *SemaphoreOptions) *Semaphore {
 }
 
 // Acquire waits for weight, 1 to the limit, until ctx ends. It takes one commit when nobody waits and enough is free,
-// and two otherwise. The error is ErrWeightExceedsLimit if weight is above EffectiveLimit, even if the limit is
-// lowered while the caller is first in the queue. Other errors and interruptions are as for Mutex.Lock.
+// and two otherwise. The error is ErrWeightExceedsLimit if weight is above EffectiveLimit and the call cannot raise that, or
+// if the limit is lowered while the caller is first in the queue. Other errors and interruptions are as for Mutex.Lock.
 func (s *Semaphore) Acquire(ctx context.Context, weight int64) (*Hold, error) {
 	return s.acquire(ctx, weight, mayWait)
 }
@@ -131,26 +132,30 @@ func (o *object) readLimit(ctx context.Context) (limit int64, err error) {
 
 // SetLimit sets the limit, 0 to MaxLimit. A higher limit admits waiters at once. A lower limit revokes nothing: nobody
 // is admitted until enough holders have left. With 0 nobody is admitted. The limit applies to all callers, whatever their
-// SemaphoreOptions.Limit is.
+// SemaphoreOptions.Limit is, and no acquisition raises it.
 func (s *Semaphore) SetLimit(ctx context.Context, limit int64) error {
 	if limit < 0 || limit > MaxLimit {
 		return fmt.Errorf("recipes: semaphore limit %d is not within 0 to %d", limit, MaxLimit)
 	}
 	// Replace only the limit that was read, so that a late try cannot overwrite another limit.
 	return s.do(ctx, "limit of", func(ctx context.Context) error {
-		for key, tried := s.path+keys.Limit, false; ; tried = true {
-			old, err := txn.ReadKey(ctx, s.session.store.read, key)
+		for tried := false; ; tried = true {
+			resp, err := s.session.store.read(ctx, s.limitReads()...)
 			if err != nil {
 				return err
 			}
-			switch was, err := parseLimit(old); {
-			case err == nil && limit == was && tried: // by a copy of the request whose answer did not come
+
+			was, err := s.limitsIn(resp.Responses)
+			isSet := err == nil && was.stored == limit && !was.isFromFirstUse
+			if isSet && tried { // by a copy of the request whose answer did not come
 				return nil
-			case err == nil && limit < was: // a full store must not prevent a lower limit
+			}
+			if limit < was.stored { // a full store must not prevent a lower limit
 				ctx = coordv1.WithReserve(ctx)
 			}
-			put := clientv3.OpPut(key, strconv.FormatInt(limit, 10))
-			if set, err := txn.Applied(s.session.store.commit(ctx, txn.When(txn.ModifiedAt(key, old.GetModRevision()), put))); set || err != nil {
+
+			unchanged := txn.ModifiedAt(s.path+keys.Limit, txn.Key(resp, 0).GetModRevision())
+			if set, err := txn.Applied(s.session.store.commit(ctx, txn.When(unchanged, s.putLimit(limit)))); set || err != nil {
 				return err
 			}
 		}
@@ -169,26 +174,40 @@ type slotGranter struct {
 
 	differs error // ErrLimitDiffers if the limit in the store is not that of the options
 
+	reopening   *txn.Txn // the first step of raising the limit, if the decision needs it
+	hasReopened bool     // an acquisition tries that step only once
+
 	try        bool // the caller does not enter the queue, and must leave enough for all who are in it
 	allHolders bool // read all holders
 	queue      bool // read the queue: there is space for others too
 }
 
-// obtain is p.obtain after the fast path. That needs a caller who knows the limit, so that it can compare it instead of reading it.
+// obtain is p.obtain after the fast path, and after reopenLimit if the grant needs that.
 func (a *slotGranter) obtain(ctx context.Context, p *grantRequest, how waitMode) error {
+	if err := a.grantIfUnused(ctx, p); err != nil || p.granted() {
+		return err
+	}
+	if err := p.obtain(ctx, how); !errors.Is(err, errMustReopen) {
+		return err
+	}
+
+	if err := a.reopenLimit(ctx); err != nil {
+		return err
+	}
+	return p.obtain(ctx, how)
+}
+
+// grantIfUnused is the fast path. It needs a caller who knows the limit, so that it can compare it instead of reading it.
+func (a *slotGranter) grantIfUnused(ctx context.Context, p *grantRequest) error {
 	if a.who.Weight+a.nested > a.limit {
-		return p.obtain(ctx, how)
+		return nil
 	}
 
 	who := a.who
 	taken := assignSlots(&who, nil)
 	hasLimit := clientv3.Compare(clientv3.Value(a.path+keys.Limit), "=", strconv.FormatInt(a.limit, 10))
 	first := &grant{when: []clientv3.Cmp{hasLimit}, value: who.String()}
-
-	if err := p.grantIfUnused(ctx, first.withTaken(a.path, taken), ""); err != nil || p.granted() {
-		return err
-	}
-	return p.obtain(ctx, how)
+	return p.grantIfUnused(ctx, first.withTaken(a.path, taken), "")
 }
 
 func (a *slotGranter) reads() []clientv3.Op {
@@ -214,11 +233,8 @@ func (a *slotGranter) freed() (from, to string) {
 func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, error) {
 	stored, grants, holders, waiting := txn.First(read), txn.First(read[1:]), read[2].GetResponseRange(), read[3].GetResponseRange()
 	g := grant{when: []clientv3.Cmp{txn.ModifiedAt(a.path+keys.Limit, stored.GetModRevision()), txn.ModifiedAt(a.path+keys.Grants, grants.GetModRevision())}}
-	limit, err := a.limitsIn(read)
-	if errors.Is(err, ErrNoLimit) && a.limit > 0 {
-		limit, err = limits{stored: a.limit, effective: a.limit}, nil
-		g.puts = append(g.puts, clientv3.OpPut(a.path+keys.Limit, strconv.FormatInt(a.limit, 10)))
-	}
+	isIdle := len(holders.GetKvs()) == 0 && waiting.GetCount() == 0 // the key of a lock delay is among the holders
+	limit, err := a.limitsOfGrant(&g, read, isIdle)
 	if err != nil {
 		return nil, err
 	}
@@ -229,6 +245,10 @@ func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, e
 	if a.who.Weight+a.nested > limit.effective {
 		return nil, fmt.Errorf("%w: %d and %d more of %d", ErrAlreadyHeld, a.nested, a.who.Weight, limit.effective)
 	}
+	if a.reopening != nil {
+		return nil, errMustReopen
+	}
+
 	taken, err := a.taken(grants, holders)
 	if err != nil {
 		return nil, err
@@ -263,7 +283,7 @@ func (a *slotGranter) decide(read []*pb.ResponseOp, at queuePosition) (*grant, e
 	switch {
 	case a.try: // it leaves the waiters to the first of them
 	case a.queue:
-		return g.admitOthers(a.path, waiting.GetKvs(), at.revision, taken, limit.stored), nil
+		return g.admitOthers(a.path, waiting.GetKvs(), at.revision, taken, limit), nil
 	case waiting.GetCount() > 1 && taken.Count() < limit.stored:
 		a.queue = true
 		return nil, errReadMore

@@ -28,6 +28,9 @@ type slotRequest struct {
 	// Admit allows the first in the queue to grant slots to this waiter. Earlier releases do not set it, and with a lock delay
 	// only the waiter itself knows the second lease.
 	Admit bool `json:"admit,omitempty"`
+	// OwnLimit is the waiter's SemaphoreOptions.Limit. Another caller may raise the stored limit above it after the waiter has
+	// read that limit, and before it enters the queue.
+	OwnLimit int64 `json:"own_limit,omitempty"`
 }
 
 // limitedRequest is the request of a caller that has a limit of its own. Other clients know only the stored limit. So if
@@ -54,9 +57,9 @@ func (r *limitedRequest) see(read []*pb.ResponseOp) {
 	}
 }
 
-// stored returns the stored limit that the request has last seen, or 0. r may be nil.
+// stored returns the stored limit that the request has last seen, or 0 if its grant may have replaced that. r may be nil.
 func (r *limitedRequest) stored() int64 {
-	if r == nil {
+	if r == nil || r.seen.isReopened {
 		return 0
 	}
 	return r.seen.stored
@@ -69,6 +72,7 @@ func (r *limitedRequest) fill(w *waiter) error {
 	}
 
 	request := r.request
+	request.OwnLimit = r.semaphore.limit
 	switch {
 	case r.seen.stored == 0: // another caller may still store a higher limit
 		request.Admit = false
@@ -110,8 +114,8 @@ func maxWeight(waiters, queue []*mvccpb.KeyValue) (weight int64) {
 }
 
 // admitOthers completes g with grants for the waiters that entered the queue after a revision, in queue order. It stops
-// at a waiter that needs more slots than are free or does not allow it.
-func (g *grant) admitOthers(path string, queue []*mvccpb.KeyValue, after int64, taken slotset.Set, limit int64) *grant {
+// at a waiter that needs more slots than are free, keeps to a lower limit, or does not allow it.
+func (g *grant) admitOthers(path string, queue []*mvccpb.KeyValue, after int64, taken slotset.Set, limit limits) *grant {
 	alone, admitted := g.withTaken(path, taken), 0
 	for _, kv := range queue {
 		if kv.CreateRevision <= after {
@@ -119,9 +123,13 @@ func (g *grant) admitOthers(path string, queue []*mvccpb.KeyValue, after int64, 
 		}
 		var request slotRequest
 		err := json.Unmarshal(kv.Value, &request)
-		if err != nil || !request.Admit || request.Weight < 1 || taken.Count()+request.Weight > limit {
+		if err != nil || !request.Admit || request.Weight < 1 || taken.Count()+request.Weight > limit.stored {
 			break
 		}
+		if limit.forCaller(request.OwnLimit).effective < limit.stored {
+			break
+		}
+
 		attempt := strings.TrimPrefix(string(kv.Key), path+keys.QueueDir)
 		taken = assignSlots(&request.Holder, taken)
 		g.when = append(g.when, txn.CreatedAt(string(kv.Key), kv.CreateRevision))

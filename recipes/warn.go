@@ -48,7 +48,7 @@ func (o *object) readDisagreements(ctx context.Context, kinds *kindQuery, stored
 		storedLimit, err = o.readLimit(ctx)
 	}
 	if differs := o.compareLimit(storedLimit); differs != nil && err == nil {
-		warnings = append(warnings, fmt.Errorf("%w, for %q", differs, o.name()))
+		warnings = append(warnings, fmt.Errorf("%w, for %q; `coordctl semaphore limit` changes it", differs, o.name()))
 	}
 
 	for _, kind := range o.readOtherKindsInUse(ctx, kinds) {

@@ -45,7 +45,7 @@ restart units one after another and check each, use lock-restart@.service.`,
 func startSlotAcquireCommand(f *pflag.FlagSet) command {
 	var o recipes.SemaphoreOptions
 	var ttl, wait time.Duration
-	f.Int64Var(&o.Limit, "limit", 0, "how many units may start at once; never raises the limit that NAME has")
+	f.Int64Var(&o.Limit, "limit", 0, "how many units may start at once; raises the limit of an idle NAME, unless an operator has set it")
 	f.DurationVar(&ttl, "ttl", 5*time.Minute, "how long an unreleased slot lasts; longer than a start")
 	f.DurationVar(&wait, "wait", time.Hour, "longest wait for a slot")
 	return command{

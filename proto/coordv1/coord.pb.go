@@ -350,8 +350,9 @@ type SemaphoreRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// weight is how much to acquire, by default 1.
 	Weight int64 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"`
-	// limit is the limit of a new semaphore. It does not change an existing one. If it is lower, the
-	// caller keeps to it, unless SetLimit has stored the limit.
+	// limit is the limit of a new semaphore. A higher one raises the stored limit if nobody holds,
+	// waits or is in a lock delay. If it is lower, the caller keeps to it. Neither applies once
+	// SetLimit has stored the limit.
 	Limit int64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	Try   bool  `protobuf:"varint,4,opt,name=try,proto3" json:"try,omitempty"`
 	// The other fields are the same as in LockRequest.

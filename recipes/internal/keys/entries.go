@@ -42,11 +42,15 @@ const (
 
 // The keys of a semaphore.
 const (
+	// Limit has a decimal number, which may begin with LimitReopened.
 	Limit = "/limit"
 	// Grants changes with every grant, so that no two grants rely on the same read of the holders. Its value lists
 	// the slots that were taken then, and perhaps some free ones. Earlier releases put "", which lists nothing.
 	Grants = "/grants"
 )
+
+// LimitReopened is the sign before a limit that a caller has begun to raise. It does not change the number.
+const LimitReopened = "+"
 
 // The keys of a queue.
 const (

@@ -78,7 +78,7 @@ func TestCheckersFindViolations(t *testing.T) {
 		"the standing":   func(wk *worker, h *hold) { wk.checkStanding(h, true, recipes.Stale) },
 		"was released":   func(wk *worker, h *hold) { _ = wk.release(h, "Unlock", failing(nil)) },
 		"Break returned": func(wk *worker, h *hold) { wk.checkBreak(h.key, nil) },
-		"has the slots":  func(wk *worker, h *hold) { wk.checkSlots(h, 2) },
+		"has the slots":  func(wk *worker, h *hold) { wk.checkSlots(h, 2, semaphoreLimit) },
 
 		"did not keep its lease":           func(wk *worker, _ *hold) { wk.checkSession(wk.session, recipes.ErrSessionExpired) },
 		"Close succeeded":                  func(wk *worker, _ *hold) { wk.checkClose(wk.session, nil) },

@@ -1,8 +1,10 @@
 package seeded
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"path"
 	"slices"
 	"strconv"
 	"time"
@@ -134,26 +136,47 @@ func (lockAll) round(wk *worker) {
 }
 
 // semaphore takes weights of a semaphore. Slots exclude each other, so it is enough that there are not too many.
-type semaphore struct{}
+type semaphore struct {
+	raises  bool  // some callers have a higher limit than all before them, and some have none
+	highest int64 // limit of any caller so far
+	isUsed  bool  // a grant has stored a limit
+}
 
 const semaphoreLimit = 3
 
-func (semaphore) round(wk *worker) {
-	s := recipes.NewSemaphore(wk.session.Session, "it", &recipes.SemaphoreOptions{Limit: semaphoreLimit})
+// nextLimit returns the limit of the next caller.
+func (sem *semaphore) nextLimit(wk *worker) int64 {
+	sem.highest = max(sem.highest, semaphoreLimit)
+	if !sem.raises || !sem.isUsed {
+		return semaphoreLimit
+	}
+	if wk.oneIn(3) {
+		sem.highest++
+	}
+	return pick(wk.random, 0, semaphoreLimit, sem.highest, sem.highest)
+}
+
+func (sem *semaphore) round(wk *worker) {
+	limit := sem.nextLimit(wk)
+	s := recipes.NewSemaphore(wk.session.Session, "it", &recipes.SemaphoreOptions{Limit: limit})
 	weight := pick[int64](wk.random, 1, 1, 2, 3)
 	h := wk.acquire(
 		func(ctx context.Context) (*recipes.Hold, error) { return s.Acquire(ctx, weight) },
 		func(ctx context.Context) (*recipes.Hold, error) { return s.TryAcquire(ctx, weight) })
 	if h != nil {
-		wk.checkSlots(h, weight)
+		sem.isUsed = true
+		wk.checkSlots(h, weight, cmp.Or(limit, sem.highest))
 		wk.use(h)
 		_ = wk.release(h, "Unlock", h.Unlock)
 	}
 }
 
-func (w *world) checkSlots(h *hold, weight int64) {
-	beyond := func(slot string) bool { return slot >= "it/"+strconv.Itoa(semaphoreLimit) }
+func (w *world) checkSlots(h *hold, weight, limit int64) {
+	beyond := func(slot string) bool {
+		number, err := strconv.ParseInt(path.Base(slot), 10, 64)
+		return err != nil || number >= limit
+	}
 	if int64(len(h.slots)) != weight || slices.ContainsFunc(h.slots, beyond) {
-		w.fail("a weight of %d has the slots %v", weight, h.slots)
+		w.fail("a weight of %d with the limit %d has the slots %v", weight, limit, h.slots)
 	}
 }

@@ -42,7 +42,7 @@ func allRecipes() []recipe {
 		{"rwmutex", rwMutex{}},
 		{"lockall", lockAll{}},
 		{"runonce", new(runOnce)},
-		{"semaphore", semaphore{}},
+		{"semaphore", new(semaphore)},
 		{"election", election{}},
 		{"election-in-etcds-layout", election{recipes.ElectionOptions{EtcdLayout: true}}},
 		{"queue", new(queue)},
@@ -76,6 +76,17 @@ func TestRestartedParties(t *testing.T) {
 			programs: 2 + int(seed/2%3), workers: 1, pause: 2 * time.Second, workTime: 20 * time.Second, freezes: true,
 		}
 		t.Run(fmt.Sprintf("%s/%d", p.product, seed), p.test)
+	}
+}
+
+// TestRaisedLimits gives the callers of a semaphore rising limits, and pauses in which it becomes idle.
+func TestRaisedLimits(t *testing.T) {
+	for seed := *firstSeed; seed < endOfSeeds(); seed++ {
+		p := plan{
+			seed: seed, product: products[seed%2], illness: []fault{oneIll, manyIll}[seed/2%2], workload: &semaphore{raises: true},
+			programs: 3, workers: 1, pause: 3 * time.Second, workTime: 20 * time.Second,
+		}
+		t.Run(fmt.Sprintf("%s/%s/%d", p.product, p.illness, seed), p.test)
 	}
 }
 

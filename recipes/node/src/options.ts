@@ -66,7 +66,10 @@ export interface LockOptions extends AcquireOptions {
 }
 
 export interface SemaphoreOptions extends AcquireOptions {
-  /** The first use stores it. Later, only a lower one applies: to this call, unless an operator has set the limit. */
+  /**
+   * The first use stores it. A higher one raises the stored limit if nobody holds or waits, and a lower one applies
+   * only to this call. Neither applies once an operator has set the limit.
+   */
   limit?: number;
   /** How many slots to hold; by default 1. */
   weight?: number;

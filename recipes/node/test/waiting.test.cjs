@@ -80,6 +80,13 @@ test("readers and semaphores get what is free, however short the wait", async ({
   await Promise.all([...readers, ...slots].map((hold) => hold.release()));
 });
 
+test("a higher limit raises that of an idle semaphore", async ({ name }) => {
+  await client.semaphore(name, { limit: 2 }, () => {});
+  const slots = await times(5, () => take(client, name, { limit: 5, waitMs: 0 }, "semaphore"));
+  await assert.rejects(client.semaphore(name, { limit: 5, waitMs: 0 }, assert.fail), BusyError);
+  await Promise.all(slots.map((hold) => hold.release()));
+});
+
 // A client shares sessions from its 17th hold on.
 test("holds of a shared session end one by one", async ({ name }) => {
   const holds = await times(19, (i) => take(client, name + i));

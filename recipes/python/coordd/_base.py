@@ -114,8 +114,9 @@ class BaseClient(Generic[LockT]):
     ) -> LockT:
         """Hold weight slots of a semaphore, like lock. The first use stores limit.
 
-        Later, only a lower limit applies: to this call, unless an operator has set the limit. A try succeeds if
-        there is room for the holders, all waiters and its own weight. slot_tokens has the tokens of at most 64 slots.
+        A higher limit raises the stored one if nobody holds or waits, and a lower one applies only to this call.
+        Neither applies once an operator has set the limit. A try succeeds if there is room for the holders, all
+        waiters and its own weight. slot_tokens has the tokens of at most 64 slots.
         """
         max_hold = hold_limit(max_hold, self._core.options.max_hold)
         request = Request("semaphore", name, wait, reason, max_hold, limit=limit, weight=weight)

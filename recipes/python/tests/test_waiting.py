@@ -42,6 +42,11 @@ class QueueTest(AsyncTest):
         keys = await asyncio.gather(waiters[0], stranger, *waiters[1:3], *waiters[-3:])
         self.assertEqual(keys, sorted(set(keys)))
 
+    async def test_higher_limit_raises_that_of_an_idle_semaphore(self) -> None:
+        await self.use(self.client.semaphore(self.name, limit=2))
+        async with self.client.semaphore(self.name, limit=5, weight=4, wait=0):
+            await self.use(self.client.semaphore(self.name, limit=5, wait=0))
+
     async def test_shortest_wait_gets_what_is_free(self) -> None:
         locks = [self.client.lock(self.name, shared=True, wait=0) for _ in range(10)]
         locks += [self.client.semaphore(self.name + " slots", limit=4, wait=wait) for wait in (None, 0, 0, 0)]

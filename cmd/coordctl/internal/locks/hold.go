@@ -54,8 +54,6 @@ func (r request) holding(ttlSeconds int64, f func(request) error) error {
 // printWarning prints a warning of the owner, with advice.
 func (r request) printWarning(warning error) {
 	switch {
-	case errors.Is(warning, recipes.ErrLimitDiffers):
-		r.Notef("Warning: %v; `coordctl semaphore limit` changes it", warning)
 	case errors.Is(warning, recipes.ErrKindDiffers):
 		r.Notef("Warning: %v; use each name for one kind", warning)
 	case errors.Is(warning, recipes.ErrScheduleDiffers):

@@ -48,9 +48,11 @@ So do etcdctl lock and etcd's library, if the user may write the keys below NAME
   COORDD_SLOT           with -n: the number of the slot, from 0. No other holder has the same one
   COORDD_DUE            with --schedule: the due time, such as 2027-01-05T02:00:00+01:00
 
-The first -n becomes the semaphore's limit. A higher -n does not raise it, and a limit from coordctl semaphore limit overrides
-every -n. A semaphore and a lock of one name do not wait for each other. So if the semaphore's limit is 1, coordctl refuses
-to run the command under one of them while another client holds the other.
+The first -n becomes the semaphore's limit, and a higher -n raises it if nobody holds or waits. A limit from coordctl semaphore
+limit overrides every -n.
+
+A semaphore and a lock of one name do not wait for each other. So if the semaphore's limit is 1, coordctl refuses to run
+the command under one of them while another client holds the other.
 
 coordctl waits for the lock through outages of the cluster, and prints why. A refusal, such as a wrong password, ends the
 wait. Locks are not reentrant. coordctl warns if it waits for a lock under which it runs, but cannot tell across sudo or ssh.

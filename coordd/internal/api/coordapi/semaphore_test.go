@@ -27,3 +27,17 @@ func TestPlainCallerKeepsToItsLowerLimit(t *testing.T) {
 		strict.granted("strict", one+`, "keep_place": true`)
 	})
 }
+
+func TestPlainCallerRaisesTheLimitOfAnIdleSemaphore(t *testing.T) {
+	const name, one, three = `"semaphore": "n"`, `"semaphore": "n", "limit": 1`, `"semaphore": "n", "limit": 3`
+	synctest.Test(t, func(t *testing.T) {
+		p := newBubbleHarness(t, nil).open(t, t.Context(), 600)
+		p.granted("first", one)
+		p.refused(codes.AlreadyExists, "early", three+`, "wait_ms": 5000`)
+
+		p.release("first", name)
+		p.granted("heavy", three+`, "weight": 2`)
+		p.granted("third", name)
+		p.refused(codes.AlreadyExists, "fourth", three+`, "wait_ms": 5000`)
+	})
+}
