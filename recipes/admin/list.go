@@ -58,7 +58,8 @@ func (l KindListing) Covers(name string) bool { return scan.Covers(l.Prefixes, l
 
 // ListKinds returns the holders and waiters of the given kinds. Locks and elections with default prefixes include those
 // of etcdctl and of etcd's library. ListKinds omits the kinds that the user may not read, and fails if the user may
-// read none. Of a kind that the user may read in part, it lists that part, as List does.
+// read none. Of a kind that the user may read in part, it lists that part, as List does. It omits idle semaphores, which have
+// only a limit: ListNames lists them by name, and List lists all.
 //
 // Besides those of Kinds, it knows three kinds that make programs wait:
 //
@@ -75,7 +76,6 @@ func ListKinds(ctx context.Context, c *clientv3.Client, kinds []recipes.Kind) (a
 func ListNames(ctx context.Context, c *clientv3.Client, kinds []recipes.Kind, names []string) (all []KindListing, err error) {
 	r := lister{scan.New(ctx, c, names...)}
 	locks := sync.OnceValues(func() ([]listing, error) { return r.listLocks(ctx, c) }) // elections need them too
-	hasOnlyTombstones := func(l listing) bool { return len(l.Places) == 0 && l.Limit == nil }
 
 	var denied error
 	for _, k := range kinds {
@@ -87,13 +87,28 @@ func ListNames(ctx context.Context, c *clientv3.Client, kinds []recipes.Kind, na
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, KindListing{k, exportListings(slices.DeleteFunc(found, hasOnlyTombstones)), r.Covered[k.Prefix]})
+
+		found = slices.DeleteFunc(found, func(l listing) bool { return !r.isListed(k, l) })
+		all = append(all, KindListing{k, exportListings(found), r.Covered[k.Prefix]})
 	}
 
 	if len(all) == 0 {
 		return nil, denied
 	}
 	return all, nil
+}
+
+// isListed reports whether ListNames returns a listing of a kind.
+func (r lister) isListed(k recipes.Kind, l listing) bool {
+	switch {
+	case len(l.Places) > 0:
+		return true
+	case l.Limit == nil: // it has only tombstones
+		return false
+	}
+
+	// A limit stays forever, so the semaphores that nobody uses would bury the others.
+	return k.Name != Semaphores.Name || len(r.Names) > 0
 }
 
 // listKind reads the holders and waiters of one kind. locks returns the result of listLocks.

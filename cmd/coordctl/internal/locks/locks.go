@@ -59,6 +59,8 @@ Below the locks come closed barriers, the rounds of double barriers, and latches
   unconfirmed   all have entered, but it has not confirmed that it is alive; if it has crashed, the round breaks after its --ttl
   working       the round is open, and the party has not left it
 
+A semaphore that nobody holds or waits for appears only by name.
+
 A latch shows the operations that are done, and how many are missing. Open latches appear only by name or with --kind latch.
 With -w json, these three are in the fields barriers, rounds and latches.
 

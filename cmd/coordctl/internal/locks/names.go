@@ -17,6 +17,9 @@ func nameBelow(prefix string) cli.Name {
 	}}
 }
 
+// semaphoreName is the name of a semaphore, even of an idle one.
+var semaphoreName = nameBelow(recipes.DefaultSemaphorePrefix)
+
 // heldAs is a name that has holders or waiters of one kind, or of any kind for "".
 func heldAs(kind string) cli.Name {
 	return cli.Name{Suggest: func(r cli.Request, _ string) (names []string, err error) {
@@ -35,7 +38,7 @@ var heldAsKind = cli.Name{Verbatim: true, Suggest: func(r cli.Request, typed str
 
 var heldByRun = cli.Name{Suggest: func(r cli.Request, typed string) ([]string, error) {
 	if r.Changed("slots") {
-		return heldAs("semaphore").Suggest(r, typed)
+		return semaphoreName.Suggest(r, typed)
 	}
 	return heldAs("lock").Suggest(r, typed)
 }}

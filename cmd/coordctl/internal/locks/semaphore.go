@@ -26,11 +26,11 @@ slots of a client that crashes become free.`,
 			Use:   "limit NAME [LIMIT]",
 			Short: "Show or set the limit of a semaphore",
 			Long: `Show or set the limit of a semaphore. A lower limit takes no slots away: nobody gets a slot until enough are free.
-The limit applies to all clients, even to those that ask for a lower one.`,
+The limit applies to all clients, even to those that ask for a lower one, and no client raises it.`,
 			Example: `  coordctl semaphore limit builders
   coordctl semaphore limit builders 8`,
 			Formats: output.PlainFormats,
-			Args:    cli.Between(1, 2, "the name of a semaphore, and may have a new limit").Naming(heldAs("semaphore")),
+			Args:    cli.Between(1, 2, "the name of a semaphore, and may have a new limit").Naming(semaphoreName),
 			Check: func(r cli.Request) (err error) {
 				if len(r.Args) == 1 {
 					return nil
@@ -51,7 +51,7 @@ The limit applies to all clients, even to those that ask for a lower one.`,
   coordctl semaphore status builders -w json`,
 			Formats: output.TableFormats,
 			Needs:   needsViewer,
-			Args:    cli.AtLeast(1, "the name of a semaphore (coordctl locks --kind semaphore shows all)").Naming(heldAs("semaphore")),
+			Args:    cli.AtLeast(1, "the name of a semaphore (coordctl locks --kind semaphore shows those in use)").Naming(semaphoreName),
 			Run:     func(r cli.Request) error { return r.Call(queryOfKind("semaphore").show) },
 		}},
 	}
@@ -70,7 +70,7 @@ func semaphoreLimit(r cli.Request, limit int64) (output.Result, error) {
 func semaphoreAcquireCommand(f *pflag.FlagSet) cli.Command {
 	o := bindRunOptions(f)
 	f.Int64VarP(&o.weight, "weight", "n", 1, "number of slots")
-	f.Int64Var(&o.limit, "limit", 0, "limit to keep to, unless semaphore limit has set one; the first use stores it")
+	f.Int64Var(&o.limit, "limit", 0, "limit to keep to, unless semaphore limit has set one; it also raises the limit of an idle semaphore")
 	return cli.Command{
 		Use:   "acquire NAME [flags] [-- command [arg...]]",
 		Short: "Hold slots of a semaphore while a command runs, or until interrupted",
@@ -88,7 +88,7 @@ Exit codes without a command:
   coordctl semaphore acquire licences --reason "by hand"                  # until Ctrl-C`,
 		LongRunning: true,
 		Formats:     output.PlainFormats,
-		Args:        cli.AtLeast(1, "the name of a semaphore, and may have a command after --").Naming(heldAs("semaphore")),
+		Args:        cli.AtLeast(1, "the name of a semaphore, and may have a command after --").Naming(semaphoreName),
 		Check: func(r cli.Request) error {
 			if err := cli.CheckRange("--limit", o.limit, 1, recipes.MaxLimit); err != nil && r.Changed("limit") {
 				return err

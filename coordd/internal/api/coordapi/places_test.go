@@ -148,7 +148,7 @@ func TestObservePlaces(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	seen.await("semaphore s of 3")
+	seen.await() // an idle semaphore is left out
 	if seen.resets != 1 {
 		t.Errorf("the stream was reset %d times, want 1", seen.resets)
 	}

@@ -96,10 +96,8 @@ func (s *service) readAll(ctx context.Context) (contenderView, error) {
 
 	for _, of := range append(kinds, latches...) {
 		for _, l := range of.Listings {
-			if len(l.Places) > 0 || l.Limit != nil {
-				shown := s.listing(of.Kind, l, epoch)
-				view.listings[string(shown.Path)] = shown
-			}
+			shown := s.listing(of.Kind, l, epoch)
+			view.listings[string(shown.Path)] = shown
 		}
 	}
 
