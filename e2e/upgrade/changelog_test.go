@@ -33,8 +33,10 @@ type change struct {
 // changes has the entries of the section "Next release: changed behaviour" of CHANGELOG.md, by their headings. The comparisons
 // accept no other difference. Empty it after a release.
 var changes = map[string]change{
-	"A retention of up to a day is an upper bound": {test: "TestHistoryOfSeveralQuotas"},
-	"Every new cluster has a retention":            {test: "TestWhichNewClustersGetARetention"},
+	"A retention of up to a day is an upper bound":   {test: "TestHistoryOfSeveralQuotas"},
+	"Every new cluster has a retention":              {test: "TestWhichNewClustersGetARetention"},
+	"A caller raises the limit of an idle semaphore": {test: "TestIdleSemaphoreTakesAHigherLimit"},
+	"Lists leave out idle semaphores":                {test: "TestObservePlaces"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
