@@ -46,7 +46,7 @@ func TestNotify(t *testing.T) {
 		f.unlock(other)
 
 		f.unlock(f.mustHold(f.semaphore(f.session, 3).Acquire(f.Context(), 3)))
-		h := f.mustHold(f.semaphore(s, 5).Acquire(f.Context(), 1))
+		h := f.mustHold(f.semaphore(s, 2).Acquire(f.Context(), 1))
 		if e := want(Holding); !errors.Is(e.Err, ErrLimitDiffers) || !strings.HasPrefix(fmt.Sprint(e.What), "semaphore /") {
 			f.Errorf("Notify does not report that the limit differs: %+v", e)
 		}
