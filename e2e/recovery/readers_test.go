@@ -146,6 +146,27 @@ func TestWatchOutlivesARaisedEpoch(t *testing.T) {
 	awaitLine(t, lines, "later")
 }
 
+func TestQuietWatchesOutliveACompactionAndARestart(t *testing.T) {
+	t.Parallel()
+	r := startRewind(t)
+	_, lines, _ := r.startWatch(t)
+	destination := harness.StartProtected(t, 1)
+	folder := destination.NewCredentials(t, "mirror", "--prefix", "k")
+	harness.Background(t, harness.Command(t, harness.Coordctl, "--endpoints", r.Endpoints()[0], "make-mirror", "--prefix", "k", "--dest-credentials", folder))
+	harness.Await(t, "the mirror lacks the key", func() bool { return destination.Coordctl(t, "get", "k") != "" })
+
+	harness.Put(t, r.client, "other", "")
+	harness.Put(t, r.client, "other", "")
+	harness.Compact(t, r.client, harness.Put(t, r.client, "other", ""))
+	time.Sleep(15 * time.Second) // the commands ask for the progress every 5 s
+	r.Members[0].Kill()
+	harness.StartReady(t, r.Members[0])
+
+	harness.Put(t, r.client, "k", "later")
+	awaitLine(t, lines, "later")
+	harness.Await(t, "the mirror lacks the change", func() bool { return strings.Contains(destination.Coordctl(t, "get", "k"), "later") })
+}
+
 // startWatch starts coordctl watch for the key k, and returns when it has printed a change.
 func (r rewind) startWatch(t *testing.T) (watch *exec.Cmd, lines *bufio.Scanner, log *strings.Builder) {
 	t.Helper()

@@ -117,9 +117,12 @@ func (c *mirrorer) copy(r cli.Request) (err error) {
 			return err
 		}
 	}
+
+	watching := clientv3.WithRequireLeader(guard.ctx)
+	go requestProgress(watching, r.Watcher)
 	for {
 		reason := errors.New("the watch has ended")
-		for changes := range mirror.NewSyncer(r.Client, c.prefix, copied).SyncUpdates(clientv3.WithRequireLeader(guard.ctx)) {
+		for changes := range mirror.NewSyncer(r.Client, c.prefix, copied).SyncUpdates(watching) {
 			guard.saw(changes.Header.GetRevision())
 			if err := changes.Err(); err != nil {
 				reason = err
@@ -130,6 +133,8 @@ func (c *mirrorer) copy(r cli.Request) (err error) {
 			}
 			if n := len(changes.Events); n > 0 {
 				copied = changes.Events[n-1].Kv.GetModRevision()
+			} else if changes.IsProgressNotify() {
+				copied = max(copied, changes.Header.GetRevision())
 			}
 		}
 		if guard.isRestored() {

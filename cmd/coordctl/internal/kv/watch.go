@@ -68,6 +68,7 @@ type watch struct {
 	rev              int64
 	since            *pflag.Flag
 	prevKV, progress bool
+	interactive      bool // the user asks for progress notifications
 
 	// Set by parse.
 	from    time.Time // of since
@@ -142,6 +143,10 @@ func (w *watch) follow(r cli.Request) error {
 
 	guard := guardAgainstRestore(r, w.keys.Key)
 	defer guard.stop(nil)
+	if !w.interactive {
+		go requestProgress(clientv3.WithRequireLeader(guard.ctx), r.Watcher)
+	}
+
 	for {
 		reason, err := w.printChanges(r, guard)
 		if err != nil || r.Ctx.Err() != nil {
@@ -187,6 +192,9 @@ func (w *watch) printChanges(r cli.Request, guard *restoreGuard) (reason, err er
 			continue
 		case resp.IsProgressNotify():
 			w.rev = max(w.rev, resp.Header.GetRevision()+1)
+			if !w.progress && !w.interactive {
+				continue
+			}
 		}
 		if err := r.Print(watchResult(&resp)); err != nil {
 			return nil, err
@@ -296,6 +304,7 @@ func interpret(r cli.Request, line string, end context.CancelCauseFunc) error {
 	}
 	f := newLineFlags()
 	w := bindWatch(f)
+	w.interactive = true
 	if err := f.Parse(words[1:]); err != nil {
 		return err
 	}
