@@ -7,23 +7,41 @@ import (
 	"github.com/coordd/coordd/kvcore/internal/index"
 )
 
-// This file finds the revisions at which to compact a history that is too large. It weighs the old versions of keys and
+// This file finds the revisions at which to compact a history that is too large. It weighs the versions of keys and
 // never subtracts revision numbers, so revisions that a restore has skipped count for nothing.
 
 // versionMemoryBytes is about what the index needs for an old version of a key and for its deletion, besides the name.
 const versionMemoryBytes = 64
 
-// weighted is an old version at a point of the history.
+// weighted is a version at a point of the history.
 type weighted struct{ revision, bytes int64 }
 
-// RevisionThatFrees returns the lowest revision at which a compaction frees this many bytes of [index.Usage.History], or
-// else all of them. It returns 0 if there is no history. It reads the index of all history.
-func (s *Store) RevisionThatFrees(bytes int64) int64 {
-	var versions []weighted
-	for old := range s.view.Load().index.OldStates() {
-		versions = append(versions, weighted{old.Obsolete, old.Bytes})
+// RevisionThatFrees returns the lowest revision at which a compaction frees freeBytes of [index.Usage.History], or else as
+// much as it may. It may not compact the newest keepBytes of puts, nor the deletions among and after them. The result is 0 if
+// that leaves nothing to free. It reads the index of all that was written since the last compaction.
+func (s *Store) RevisionThatFrees(freeBytes, keepBytes int64) int64 {
+	v := s.view.Load()
+	var puts, obsolete []weighted
+	var putBytes int64
+	for version := range v.index.Versions(nil, nil, v.compact) {
+		if !version.Deleted && version.Written > v.compact {
+			puts = append(puts, weighted{version.Written, version.Bytes})
+			putBytes += version.Bytes
+		}
+		if version.Obsolete != index.Never {
+			obsolete = append(obsolete, weighted{version.Obsolete, version.Bytes})
+		}
 	}
-	return endOfOldest(versions, bytes)
+	if putBytes <= keepBytes {
+		return 0
+	}
+
+	firstKept := endOfOldest(puts, putBytes-keepBytes)
+	obsolete = slices.DeleteFunc(obsolete, func(w weighted) bool { return w.revision >= firstKept })
+	if len(obsolete) == 0 {
+		return 0
+	}
+	return endOfOldest(obsolete, freeBytes) + 1 // the tombstones of the compact revision itself stay in the file
 }
 
 // RevisionThatLimitsMemory returns 0 while the old versions take at most limitBytes of memory. Otherwise it returns the
@@ -35,7 +53,7 @@ func (s *Store) RevisionThatLimitsMemory(limitBytes, keepBytes int64) int64 {
 	v := s.view.Load()
 	var versions []weighted
 	var total int64
-	for old := range v.index.OldStates() {
+	for old := range v.index.Versions(nil, nil, index.Never) {
 		if old.Deleted || old.Written <= v.compact {
 			continue
 		}
@@ -60,6 +78,26 @@ func endOfOldest(versions []weighted, bytes int64) (revision int64) {
 		}
 	}
 	return revision
+}
+
+// UndoBytes returns at most what the puts take that give the keys of [key, end) the values that they had at a revision. It
+// includes keys that have changed since and have that value again. It reads the index of the range's history.
+func (s *Store) UndoBytes(key, end []byte, revision int64) (bytes int64) {
+	for old := range s.view.Load().index.Versions(key, end, index.Never) {
+		if old.Written <= revision && revision < old.Obsolete {
+			bytes += old.Bytes
+		}
+	}
+	return bytes
+}
+
+// FileBytes converts bytes of records, as in [index.Usage], to what they take in the file. It goes by the overhead that the
+// records of the store have on average, but at most doubles them.
+func (s *Store) FileBytes(recordBytes int64) int64 {
+	_, inUse := s.Size()
+	usage := s.TotalUsage()
+	overhead := float64(inUse) / float64(max(usage.Bytes+usage.History, 1))
+	return int64(float64(recordBytes) * min(overhead, 2))
 }
 
 // WrittenBytes returns about what all puts since the store was opened have taken in its file.

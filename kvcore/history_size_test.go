@@ -42,13 +42,30 @@ func TestRevisionThatFrees(t *testing.T) {
 				applyEach(s, &pb.PutRequest{Key: key, Value: make([]byte, rng.IntN(200))})
 			}
 		}
+		applyEach(s, &pb.PutRequest{Key: fmt.Appendf(nil, "new %d", s.Revision())})
 
 		wanted := 1 + rng.Int64N(s.TotalUsage().History)
-		revision := s.RevisionThatFrees(wanted)
+		revision := s.RevisionThatFrees(wanted, 0) - 1
 		before := compactFully(s, revision-1)
 		if at := before + compactFully(s, revision); before >= wanted || at < wanted {
 			t.Fatalf("for %d bytes: revision %d frees %d, and the one before it %d", wanted, revision, at, before)
 		}
+	}
+}
+
+func TestDeletionIsFreedOnlyAfterLaterPuts(t *testing.T) {
+	s := openMemory(t)
+	put := func(key string) { applyEach(s, &pb.PutRequest{Key: []byte(key), Value: make([]byte, 1000)}) }
+	put("a")
+	put("b")
+	applyEach(s, &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
+	deletion := s.Revision()
+
+	for i, want := range []int64{0, 0, 0, deletion + 1} {
+		if got := s.RevisionThatFrees(1, 2500); got != want {
+			t.Errorf("after %d puts: revision %d, want %d", i, got, want)
+		}
+		put(fmt.Sprint(i))
 	}
 }
 

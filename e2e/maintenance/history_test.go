@@ -3,12 +3,15 @@
 package maintenance
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/cluster"
@@ -94,7 +97,10 @@ func TestUndoThatDoesNotFit(t *testing.T) {
 	source := store.fill(60)
 	store.coordctl("del", "--prefix", "/data/")
 	harness.MustExitWith(t, 1, store.args(store.undo(source)...), "coordctl retention 7d", "--quota-backend-bytes")
-	harness.Put(t, store.client, "other", "applications keep writing")
+	harness.WantKeys(t, store.client, "/data/", 0)
+	for range 100 {
+		harness.Put(t, store.client, "other", strings.Repeat("applications keep writing", 2000))
+	}
 	store.wantCompleteHistory()
 
 	store.coordctl("retention", "7d")
@@ -104,6 +110,30 @@ func TestUndoThatDoesNotFit(t *testing.T) {
 	}
 	store.coordctl(store.undo(source)...)
 	harness.WantKeys(t, store.client, "/data/", store.keys)
+}
+
+// TestDeletionThatFillsTheStore deletes keys whose tombstones are as large as their values. The operator can then choose
+// between the history and the space.
+func TestDeletionThatFillsTheStore(t *testing.T) {
+	store := startSmallCluster(t)
+	var source int64
+	for i := range 300 {
+		var puts []clientv3.Op
+		for j := range 100 {
+			puts = append(puts, clientv3.OpPut(fmt.Sprintf("/data/%d/%01200d", i, j), ""))
+		}
+		source = harness.Retry(t, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+			return store.client.Txn(ctx).Then(puts...).Commit()
+		}).Header.Revision
+	}
+	store.coordctl("del", "--prefix", "/data/")
+	harness.Await(t, "the deletion does not fill the store", func() bool {
+		_, err := store.client.Put(harness.Context(t), "other", "")
+		return errors.Is(err, rpctypes.ErrNoSpace)
+	})
+
+	time.Sleep(leaderLooks)
+	harness.WantKeys(t, store.client, "/data/", 30_000, clientv3.WithRev(source))
 }
 
 // TestHistoryOfSeveralQuotas writes four times the quota, while a watch, a backup and an observer follow.

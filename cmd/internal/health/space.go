@@ -41,7 +41,7 @@ func judgeSpace(f *facts, found *findings) (State, string) {
 	if quota := statusOf(largest).GetDbSizeQuota(); quota > 0 {
 		summary += " of " + human.Size(quota)
 	}
-	if f.reach != nil {
+	if f.reach.GetCompactRevision() > 0 {
 		summary += "; the history " + DescribeReach(f.reach)
 	}
 	if view.isEtcd {

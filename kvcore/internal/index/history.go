@@ -1,32 +1,39 @@
 package index
 
-import "iter"
+import (
+	"iter"
+	"math"
+)
 
-// OldState is a state of a key that a compaction can forget: a deletion, or a put that a later change has replaced.
-type OldState struct {
+// Never is a main revision that no store reaches.
+const Never = math.MaxInt64
+
+// Version is one change of a key: a put or a deletion.
+type Version struct {
 	Written  int64 // its main revision
-	Obsolete int64 // a compaction at this main revision or a later one forgets it
+	Obsolete int64 // a compaction at this main revision or a later one forgets it; Never for a current value
 	Deleted  bool
 	KeyBytes int
 	Bytes    int64 // see RecordBytes
 }
 
-// OldStates yields all states that Usage counts as history, in key order. It skips subtrees without history.
-func (s Reader) OldStates() iter.Seq[OldState] {
-	return func(yield func(OldState) bool) {
-		hasHistory := func(k *child) bool { return k.stale > 0 }
-		s.top.first(span{}, hasHistory, func(it item) bool { return !it.oldStates(yield) })
+// Versions yields the versions in [key, end) that Usage counts as history, and the current values that were written after
+// the main revision currentAfter. They come in key order. It skips the subtrees that have neither.
+func (s Reader) Versions(key, end []byte, currentAfter int64) iter.Seq[Version] {
+	return func(yield func(Version) bool) {
+		mayHave := func(k *child) bool { return k.stale > 0 || k.maxModify > currentAfter }
+		s.top.first(spanOf(key, end), mayHave, func(it item) bool { return !it.yieldVersions(currentAfter, yield) })
 	}
 }
 
-// oldStates returns false if yield did.
-func (it *item) oldStates(yield func(OldState) bool) bool {
-	describe := func(s state, replaced int64) OldState {
-		old := OldState{Written: s.main, Obsolete: replaced, Deleted: !s.live(), KeyBytes: len(it.key), Bytes: it.bytes(&s)}
-		if old.Deleted {
-			old.Obsolete = s.main
+// yieldVersions returns false if yield did.
+func (it *item) yieldVersions(currentAfter int64, yield func(Version) bool) bool {
+	describe := func(s state, replaced int64) Version {
+		v := Version{Written: s.main, Obsolete: replaced, Deleted: !s.live(), KeyBytes: len(it.key), Bytes: it.bytes(&s)}
+		if v.Deleted {
+			v.Obsolete = s.main
 		}
-		return old
+		return v
 	}
 
 	older := it.older()
@@ -39,5 +46,9 @@ func (it *item) oldStates(yield func(OldState) bool) bool {
 			return false
 		}
 	}
-	return it.live() || yield(describe(it.state, it.main))
+
+	if it.live() && it.main <= currentAfter {
+		return true
+	}
+	return yield(describe(it.state, Never))
 }

@@ -107,7 +107,7 @@ func writeRetention(t *output.Text, now *coordv1.RetentionResponse) {
 		t.Linef("Member %s", flags)
 	}
 	if now.GetSeconds() > 0 && len(now.GetMembers()) > 0 {
-		t.Line("The longest of these settings counts.")
+		t.Line("The longest of these settings counts. An early compaction keeps only what the flags keep.")
 	}
 	for _, name := range now.GetUnanswered() {
 		t.Linef("Member %s does not answer. If the leader remembers a longer --auto-compaction-retention of it, that counts until it is removed.", name)

@@ -22,7 +22,7 @@ func (s *retentionServer) Get(ctx context.Context, _ *coordv1.GetRetentionReques
 	if _, err := s.Prepare(ctx, &pb.StatusRequest{}, false); err != nil {
 		return nil, err
 	}
-	return s.describe(ctx, uint32(s.Store.Retention() / time.Second)), nil
+	return s.describe(ctx, uint32(s.Store.Retention()/time.Second)), nil
 }
 
 // Set proposes the change as a command of its own, as Keep does.

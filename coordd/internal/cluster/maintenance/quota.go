@@ -62,11 +62,11 @@ func (q *Quota) Allows(req proto.Message) bool {
 	return cost == 0 || q.allows(int64(cost))
 }
 
-// AllowsUndo reports whether a transaction of an undo leaves enough room. A full store would compact the history, from which
-// the rest of the undo reads.
-func (q *Quota) AllowsUndo(txn *pb.TxnRequest) bool {
-	cost, quota := int64(kvcore.Cost(txn)), q.AsMember()
-	if cost == 0 || quota < 0 {
+// AllowsUndo reports whether an undo leaves enough room if it adds this many bytes to the file. A full store would compact
+// the history, from which the rest of the undo reads.
+func (q *Quota) AllowsUndo(bytes int64) bool {
+	quota := q.AsMember()
+	if bytes == 0 || quota < 0 {
 		return true
 	}
 	if !q.RetentionIsUpperBound() {
@@ -75,7 +75,7 @@ func (q *Quota) AllowsUndo(txn *pb.TxnRequest) bool {
 
 	_, inUse := q.Store.Size()
 	unflushed := 2 * int64(q.Store.Unflushed()) // a record can take twice its size in the file
-	return inUse+unflushed+cost < quota-quota/undoRoomDivisor && q.allows(cost)
+	return inUse+unflushed+bytes < quota-quota/undoRoomDivisor
 }
 
 // ReserveBytes returns how much history all users together may write from the reserve.

@@ -20,7 +20,8 @@ const (
 	historyInterval = retentionInterval / 4
 	// compactionsPerRetention limits how often the leader compacts by age.
 	compactionsPerRetention = 100
-	// withheldPause follows a compaction that flags have cut short. What they keep ages slowly.
+	// withheldPause follows a search for history to give up that has found too little. The search takes time, and its result
+	// changes slowly.
 	withheldPause = time.Minute
 )
 

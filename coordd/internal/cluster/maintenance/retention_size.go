@@ -1,5 +1,7 @@
 package maintenance
 
+import "time"
+
 // Each divisor names a part of the quota.
 const (
 	// Old versions may take this part of the quota in memory, and of the default quota at least: 32 MiB.
@@ -12,6 +14,9 @@ const (
 	minPutsDivisor = 64
 	// One compaction frees at most this part, and at most half of the history. During the alarm NOSPACE, this part must be free.
 	freedDivisor = 8
+	// A compaction for the file keeps the newest puts that take this part, and the deletions among and after them. So a
+	// deletion that fills the store stops it, as long as it is within the retention, and can still be undone.
+	keptDivisor = 32
 )
 
 // historySize finds the oldest part of a history that takes too much memory, or too much of the file. It applies while the
@@ -28,6 +33,7 @@ type historySize struct {
 
 	memoryCheckedAt int64     // now.written when the memory was last added up
 	crowdedSince    *fileSize // from which a file that is nearly full of history grows; nil for any other file
+	inVainAt        time.Time // when the alarm last needed a compaction, and nothing could be freed
 }
 
 // fileSize is a measurement of the store, in bytes.
@@ -83,12 +89,18 @@ func (h *historySize) excessInMemory() (revision int64) {
 }
 
 func (h *historySize) excessInFile() (revision int64) {
-	if !h.isGrowing() && !h.blocksEndOfAlarm() {
+	blocksAlarm := h.Now().Sub(h.inVainAt) >= withheldPause && h.blocksEndOfAlarm()
+	if !blocksAlarm && !h.isGrowing() {
 		return 0
 	}
 
 	h.crowdedSince = nil
-	return h.Store.RevisionThatFrees(min(h.quotaBytes/freedDivisor, h.Store.TotalUsage().History/2))
+	free := min(h.quotaBytes/freedDivisor, h.Store.TotalUsage().History/2)
+	revision = h.Store.RevisionThatFrees(free, h.quotaBytes/keptDivisor)
+	if blocksAlarm && revision == 0 {
+		h.inVainAt = h.Now()
+	}
+	return revision
 }
 
 // isGrowing reports whether a crowded file has used up a quarter of its remaining room, and not only through deletions.
@@ -110,12 +122,6 @@ func (h *historySize) blocksEndOfAlarm() bool {
 	// A defragmentation leaves some free pages, which count against the quota too.
 	const maxSlackBytes = 10 << 20
 	slack := min(maxSlackBytes, h.quotaBytes/4)
-	usage := h.Store.TotalUsage()
-	if usage.History == 0 || h.now.inUse+slack < h.quotaBytes-h.quotaBytes/freedDivisor {
-		return false
-	}
-
-	// The index does not know the overhead of pages, so it gives only the proportion.
-	currentKeys := float64(h.now.inUse) * float64(usage.Bytes) / float64(usage.Bytes+usage.History)
-	return int64(currentKeys) < h.quotaBytes-h.quotaBytes/roomDivisor
+	enough := h.quotaBytes - h.quotaBytes/freedDivisor
+	return h.now.inUse+slack > enough && h.Store.FileBytes(h.Store.TotalUsage().Bytes) < enough
 }

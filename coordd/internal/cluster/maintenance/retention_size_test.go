@@ -136,6 +136,12 @@ func TestHistoryThatIsKeptInAFullStore(t *testing.T) {
 			s.fill(30)
 			s.undo(30)
 		}},
+		"a deletion raises the alarm": {run: func(s *sizedStore) {
+			s.fill(99)
+			s.deletePrefix("")
+			s.overwrite(1)
+			s.raise(self)
+		}},
 		"current keys fill it": {run: func(s *sizedStore) {
 			s.overwrite(4)
 			s.fill(97)
@@ -236,7 +242,7 @@ func TestDeletionOutlastsOlderHistory(t *testing.T) {
 }
 
 func TestStoreThatIsFullOfHistoryGetsRoom(t *testing.T) {
-	for _, current := range []int{0, 87} {
+	for _, current := range []int{0, 84} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSizedStore(t, newNode(t), smallQuota)
 			s.fill(current)
@@ -245,7 +251,7 @@ func TestStoreThatIsFullOfHistoryGetsRoom(t *testing.T) {
 
 			s.start()
 			time.Sleep(10 * time.Second)
-			if used := s.usedPercent(); used >= 90 || used < 60 {
+			if used := s.usedPercent(); used >= 90 || used < 50 {
 				t.Errorf("with %d %% of current keys, %d %% of the quota are in use", current, used)
 			}
 		})
@@ -255,7 +261,9 @@ func TestStoreThatIsFullOfHistoryGetsRoom(t *testing.T) {
 func TestAlarmTakesNoHistoryIfADefragmentationEndsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSizedStore(t, newNode(t), DefaultQuotaBytes)
-		s.overwrite(2)
+		for range 70 {
+			s.mustApply(t, &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 1<<20)})
+		}
 		s.raise(self)
 
 		for inUse, want := range map[int64]bool{85: false, 89: true} {

@@ -90,7 +90,7 @@ func (r *Replica) defragment(ctx context.Context) error {
 func (r *Replica) Collectors() []prometheus.Collector {
 	all := append(maintenance.Collectors(r.Quota, r.Comparer, r.stallTransfer, r.Voters),
 		maintenance.Gauge("coordd_history_compacts_early", r.compactsEarly,
-			"Whether the history is compacted before it fills the store: 1 with a retention of at most a day and without --auto-compaction-retention, otherwise 0."),
+			"Whether the leader compacts the history early if it outgrows the store: 1 with a retention of at most a day, otherwise 0."),
 		maintenance.Gauge("coordd_observers", func() int { return len(r.Observers.List()) },
 			"Number of observers that get their entries from this server, directly or from one another."),
 		maintenance.Gauge("coordd_other_clusters", func() int { return len(r.OtherClusters()) },
@@ -116,7 +116,7 @@ func (r *Replica) Collectors() []prometheus.Collector {
 
 // compactsEarly is the value of a gauge.
 func (r *Replica) compactsEarly() int {
-	if r.Quota.RetentionIsUpperBound() && r.Compaction == nil {
+	if r.Quota.RetentionIsUpperBound() {
 		return 1
 	}
 	return 0
