@@ -44,6 +44,7 @@ func (s *Store) Apply(index, term uint64, reqs []proto.Message) []Result {
 			results[i].Response = s.endReads(response)
 		}
 		s.repayDeleted()
+		s.noteUndo(req)
 	}
 	s.replies = nil
 	s.extendChain(first, results)

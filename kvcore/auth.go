@@ -23,13 +23,13 @@ func (s *Store) admit(req proto.Message) (proto.Message, error) {
 	var id auth.Identity
 	switch r := req.(type) {
 	case *coordpb.Decoded:
-		req, id = r.Request, s.identify(r.UserRequest)
+		req, id = r.Request, auth.Identity{User: r.User, Revision: r.AuthRevision}
 	case *coordpb.UserRequest:
 		inner, err := coordpb.DecodeCommand(r.Command)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
-		req, id = inner, s.identify(r)
+		req, id = inner, auth.Identity{User: r.User, Revision: r.AuthRevision}
 	case *coordpb.LimitRequest:
 		id = auth.Identity{User: r.User, Revision: r.AuthRevision}
 	default:
@@ -40,14 +40,6 @@ func (s *Store) admit(req proto.Message) (proto.Message, error) {
 	s.author.user = id.User
 	a := authorizer{table: s.current.auth, leases: s.leases, id: id}
 	return req, a.check(req)
-}
-
-// identify returns who makes a request, and counts it if it is an undo.
-func (s *Store) identify(r *coordpb.UserRequest) auth.Identity {
-	if r.Undo {
-		s.counts.Undos.Add(1)
-	}
-	return auth.Identity{User: r.User, Revision: r.AuthRevision}
 }
 
 // isInternal reports whether members make such requests without a user.

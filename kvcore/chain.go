@@ -82,6 +82,10 @@ type effects struct {
 	loans  loans  // before the entry
 }
 
+// isUnchained reports whether a key of bucket meta may differ between healthy members. Each has its own ages, and those of
+// earlier releases do not note an undo.
+func isUnchained(key []byte) bool { return bytes.Equal(key, agesKey) || bytes.Equal(key, lastUndoKey) }
+
 // extendChain adds an applied entry to the chain: its effects, and the results.
 func (s *Store) extendChain(first effects, results []Result) {
 	p := &s.current.applied
@@ -94,7 +98,7 @@ func (s *Store) extendChain(first effects, results []Result) {
 		c = c.and(inputRecord, uint64(e.rev.Main), uint64(e.rev.Sub)<<1|bit(e.tombstone), xxhash.Sum64(e.data))
 	}
 	for _, changed := range s.pending[first.change:] {
-		if changed.Bucket == backend.Meta && bytes.Equal(changed.Key, agesKey) { // each member has its own
+		if changed.Bucket == backend.Meta && isUnchained(changed.Key) {
 			continue
 		}
 		c = c.and(inputChange, uint64(changed.Bucket)<<1|bit(changed.Value == nil), xxhash.Sum64(changed.Key), xxhash.Sum64(chainedValue(changed)))

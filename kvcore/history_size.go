@@ -17,14 +17,15 @@ const versionMemoryBytes = 64
 type weighted struct{ revision, bytes int64 }
 
 // RevisionThatFrees returns the lowest revision at which a compaction frees freeBytes of [index.Usage.History], or else as
-// much as it may. It may not compact the newest keepBytes of puts, nor the deletions among and after them. The result is 0 if
-// that leaves nothing to free. It reads the index of all that was written since the last compaction.
+// much as it may. A revision may be compacted only if keepBytes of puts have followed both it and the last undo. The
+// result is 0 if that leaves nothing to free. It reads the index of all that was written since the last compaction.
 func (s *Store) RevisionThatFrees(freeBytes, keepBytes int64) int64 {
 	v := s.view.Load()
 	var puts, obsolete []weighted
 	var putBytes int64
-	for version := range v.index.Versions(nil, nil, v.compact) {
-		if !version.Deleted && version.Written > v.compact {
+	putsAfter := max(v.compact, v.lastUndo)
+	for version := range v.index.Versions(putsAfter) {
+		if !version.Deleted && version.Written > putsAfter {
 			puts = append(puts, weighted{version.Written, version.Bytes})
 			putBytes += version.Bytes
 		}
@@ -53,7 +54,7 @@ func (s *Store) RevisionThatLimitsMemory(limitBytes, keepBytes int64) int64 {
 	v := s.view.Load()
 	var versions []weighted
 	var total int64
-	for old := range v.index.Versions(nil, nil, index.Never) {
+	for old := range v.index.Versions(index.Never) {
 		if old.Deleted || old.Written <= v.compact {
 			continue
 		}
@@ -78,26 +79,6 @@ func endOfOldest(versions []weighted, bytes int64) (revision int64) {
 		}
 	}
 	return revision
-}
-
-// UndoBytes returns at most what the puts take that give the keys of [key, end) the values that they had at a revision. It
-// includes keys that have changed since and have that value again. It reads the index of the range's history.
-func (s *Store) UndoBytes(key, end []byte, revision int64) (bytes int64) {
-	for old := range s.view.Load().index.Versions(key, end, index.Never) {
-		if old.Written <= revision && revision < old.Obsolete {
-			bytes += old.Bytes
-		}
-	}
-	return bytes
-}
-
-// FileBytes converts bytes of records, as in [index.Usage], to what they take in the file. It goes by the overhead that the
-// records of the store have on average, but at most doubles them.
-func (s *Store) FileBytes(recordBytes int64) int64 {
-	_, inUse := s.Size()
-	usage := s.TotalUsage()
-	overhead := float64(inUse) / float64(max(usage.Bytes+usage.History, 1))
-	return int64(float64(recordBytes) * min(overhead, 2))
 }
 
 // WrittenBytes returns about what all puts since the store was opened have taken in its file.

@@ -9,7 +9,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/kvcore/backend"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
 func applyEach(s *kvcore.Store, reqs ...proto.Message) {
@@ -66,6 +69,33 @@ func TestDeletionIsFreedOnlyAfterLaterPuts(t *testing.T) {
 			t.Errorf("after %d puts: revision %d, want %d", i, got, want)
 		}
 		put(fmt.Sprint(i))
+	}
+}
+
+func TestPutsOfAnUndoFreeNoDeletion(t *testing.T) {
+	file := backend.NewMemory()
+	s, other := must.Get(kvcore.Open(file, kvcore.Defaults())), openMemory(t)
+	put := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key), Value: make([]byte, 1000)} }
+	for _, store := range []*kvcore.Store{s, other} {
+		applyEach(store, put("a"), put("b"), &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
+		for _, key := range []string{"a", "b"} {
+			undo := must.Get(coordpb.OnBehalf("", 0, put(key)))
+			undo.Undo = store == s // an earlier release ignores the field
+			applyEach(store, undo)
+		}
+	}
+	if ours, theirs := s.LastLink(), other.LastLink(); ours != theirs || ours.Chain == 0 {
+		t.Errorf("the chain is %v, and %v without the mark of an undo", ours, theirs)
+	}
+
+	must.Get(s.Flush())
+	s = must.Get(kvcore.Open(file, kvcore.Defaults()))
+	if revision := s.RevisionThatFrees(1, 500); revision != 0 {
+		t.Errorf("after an undo and a restart: revision %d", revision)
+	}
+	applyEach(s, put("c"))
+	if revision := s.RevisionThatFrees(1, 500); revision == 0 {
+		t.Error("nothing is freed after another put")
 	}
 }
 

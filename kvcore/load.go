@@ -43,7 +43,7 @@ func load(b backend.Backend) (*loaded, error) {
 	}
 	defer r.Release()
 	return loadSome(r, loadFormat, loadLimits, loadLoans, loadCompaction, loadKeys, loadLeases, loadMembers, loadPolicy, loadMarks, loadConfState,
-		loadChain, loadAuth, loadAlarms, loadTimeline, loadJournal, loadRetention, loadVersions)
+		loadChain, loadAuth, loadAlarms, loadTimeline, loadJournal, loadRetention, loadLastUndo, loadVersions)
 }
 
 // loadSome reads the applied position, and then some parts of the state, in order.

@@ -118,6 +118,7 @@ type view struct {
 	revision int64
 	compact  int64 // -1 before the first compaction, as in etcd
 	finished int64 // the physical compaction up to this revision is done
+	lastUndo int64 // see Store.LastUndo
 	applied  position
 	times    timeline
 	auth     *auth.Table
@@ -250,7 +251,6 @@ type Counts struct {
 	Puts, Deletes, Ranges, Txns atomic.Uint64 // including those within transactions
 	PutBytes                    atomic.Uint64 // of keys and values
 	ReserveWrites               atomic.Uint64 // transactions and leases that have used the reserve
-	Undos                       atomic.Uint64 // transactions that restore earlier values; each counts before its puts do
 	LeasesGranted, LeasesEnded  atomic.Uint64
 }
 

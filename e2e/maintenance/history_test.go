@@ -91,25 +91,24 @@ func TestUndoOfADeletionInANearlyFullStore(t *testing.T) {
 	}
 }
 
-// TestUndoThatDoesNotFit also follows the advice of the refusal.
-func TestUndoThatDoesNotFit(t *testing.T) {
+// TestUndoThatFillsTheStore finishes the undo with a larger quota, after all members have restarted with the old one.
+func TestUndoThatFillsTheStore(t *testing.T) {
 	store := startSmallCluster(t)
 	source := store.fill(60)
 	store.coordctl("del", "--prefix", "/data/")
-	harness.MustExitWith(t, 1, store.args(store.undo(source)...), "coordctl retention 7d", "--quota-backend-bytes")
-	harness.WantKeys(t, store.client, "/data/", 0)
-	for range 100 {
-		harness.Put(t, store.client, "other", strings.Repeat("applications keep writing", 2000))
-	}
-	store.wantCompleteHistory()
+	harness.MustExitWith(t, 1, store.args(store.undo(source)...), "database space exceeded")
 
-	store.coordctl("retention", "7d")
-	for _, m := range store.Members {
-		m.Kill()
-		harness.StartReady(t, m, "--quota-backend-bytes", "128MiB")
+	for _, quota := range []string{"64MiB", "128MiB"} {
+		time.Sleep(leaderLooks)
+		for _, m := range store.Members {
+			m.Kill()
+			harness.StartReady(t, m, "--quota-backend-bytes", quota)
+		}
 	}
+	harness.Await(t, "NOSPACE does not end", func() bool { return !strings.Contains(store.coordctl("alarm", "list"), "NOSPACE") })
 	store.coordctl(store.undo(source)...)
 	harness.WantKeys(t, store.client, "/data/", store.keys)
+	harness.CheckChains(t, store.Cluster, store.client)
 }
 
 // TestDeletionThatFillsTheStore deletes keys whose tombstones are as large as their values. The operator can then choose

@@ -17,12 +17,12 @@ type Version struct {
 	Bytes    int64 // see RecordBytes
 }
 
-// Versions yields the versions in [key, end) that Usage counts as history, and the current values that were written after
+// Versions yields the versions that Usage counts as history, and the current values that were written after
 // the main revision currentAfter. They come in key order. It skips the subtrees that have neither.
-func (s Reader) Versions(key, end []byte, currentAfter int64) iter.Seq[Version] {
+func (s Reader) Versions(currentAfter int64) iter.Seq[Version] {
 	return func(yield func(Version) bool) {
 		mayHave := func(k *child) bool { return k.stale > 0 || k.maxModify > currentAfter }
-		s.top.first(spanOf(key, end), mayHave, func(it item) bool { return !it.yieldVersions(currentAfter, yield) })
+		s.top.first(span{}, mayHave, func(it item) bool { return !it.yieldVersions(currentAfter, yield) })
 	}
 }
 

@@ -125,7 +125,7 @@ func wayToRoom(now *coordv1.RetentionResponse, name string) string {
 	case now.GetPaused() != "":
 		return "has a tenth of its quota free. End the pause first: the retention frees nothing during it"
 	}
-	return "has a tenth of its quota free. By itself, it frees history that neither a retention of more than a day nor a member's flag " +
-		"keeps, and defragments; another coordctl defrag can gain some MiB. If that is too late or too little, raise --quota-backend-bytes, " +
-		"or delete unneeded keys and then give up history: coordctl compaction REVISION"
+	return "has a tenth of its quota free. By itself, it frees expired history and defragments; another coordctl defrag can gain some MiB. " +
+		"With a retention of up to a day it also frees younger history, except what the latest deletions, an undo or a member's flag need. " +
+		"If that is too late or too little, raise --quota-backend-bytes, or delete unneeded keys and then give up history: coordctl compaction REVISION"
 }

@@ -34,13 +34,6 @@ func (s *server) Restore(ctx context.Context, r *coordv1.RestoreRequest) (*coord
 	if err := b.fill(s.pairs(ctx, r, b.response.BaseRevision)); err != nil {
 		return nil, err
 	}
-
-	// An undo that takes several calls begins only if all of it fits.
-	if isFirst := r.GetBaseRevision() == 0; isFirst && len(b.response.NextKey) > 0 {
-		if err := s.CheckRoomForUndo(ctx, s.Store.UndoBytes(r.GetKey(), r.GetRangeEnd(), r.GetRevision())); err != nil {
-			return nil, err
-		}
-	}
 	if r.GetDryRun() {
 		return b.response, nil
 	}

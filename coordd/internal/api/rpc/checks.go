@@ -23,7 +23,7 @@ type operation struct {
 	serializable bool // a read that may use an old state of this member
 
 	fallback *coordv1.FallbackRequest // whose transaction is the request, or nil: see fallback.go
-	undo     bool                     // the request restores earlier values: see undo.go
+	undo     bool                     // the request restores earlier values: see Server.Undo
 
 	current bool          // this member has applied everything that was acknowledged before the operation
 	raised  bool          // epochs were raised, unless alarms forbid it

@@ -66,6 +66,18 @@ func Propose[R HeaderResponse](ctx context.Context, s *Server, r proto.Message) 
 	return response, nil
 }
 
+// Undo commits a transaction that restores earlier values of keys. The log marks it, so that the leader does not make room for
+// it by compacting those values.
+func (s *Server) Undo(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
+	o := writeOf(ctx, txn)
+	o.undo = true
+	response, err := s.commit(&o)
+	if err != nil {
+		return nil, err
+	}
+	return response.(*pb.TxnResponse), nil
+}
+
 // isOutdated reports whether a write was refused because users changed after the checks. The caller may still have the
 // permission, so the checks must start again.
 func (s *Server) isOutdated(o *operation, err error) bool {

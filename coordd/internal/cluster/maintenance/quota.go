@@ -21,8 +21,6 @@ const (
 	// The reserve for history is this part of the quota, and at least minReserveBytes.
 	reserveDivisor  = 16
 	minReserveBytes = 4 << 20
-	// undoRoomDivisor says which part of the quota an undo leaves free.
-	undoRoomDivisor = 32
 )
 
 // Quota limits the size of a member's store. It refuses requests that would exceed the limit, and
@@ -60,22 +58,6 @@ func (q *Quota) AsMember() int64 { return cmp.Or(q.observed, q.Bytes) }
 func (q *Quota) Allows(req proto.Message) bool {
 	cost := kvcore.Cost(req)
 	return cost == 0 || q.allows(int64(cost))
-}
-
-// AllowsUndo reports whether an undo leaves enough room if it adds this many bytes to the file. A full store would compact
-// the history, from which the rest of the undo reads.
-func (q *Quota) AllowsUndo(bytes int64) bool {
-	quota := q.AsMember()
-	if bytes == 0 || quota < 0 {
-		return true
-	}
-	if !q.RetentionIsUpperBound() {
-		return true // then the alarm deletes nothing
-	}
-
-	_, inUse := q.Store.Size()
-	unflushed := 2 * int64(q.Store.Unflushed()) // a record can take twice its size in the file
-	return inUse+unflushed+bytes < quota-quota/undoRoomDivisor
 }
 
 // ReserveBytes returns how much history all users together may write from the reserve.

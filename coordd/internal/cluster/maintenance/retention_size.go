@@ -14,8 +14,8 @@ const (
 	minPutsDivisor = 64
 	// One compaction frees at most this part, and at most half of the history. During the alarm NOSPACE, this part must be free.
 	freedDivisor = 8
-	// A compaction for the file keeps the newest puts that take this part, and the deletions among and after them. So a
-	// deletion that fills the store stops it, as long as it is within the retention, and can still be undone.
+	// A compaction for the file waits until puts of this part have followed what it removes, and the last undo. So a
+	// deletion or an undo that fills the store stops it, and loses nothing within the retention.
 	keptDivisor = 32
 )
 
@@ -28,8 +28,8 @@ type historySize struct {
 	Member
 	quotaBytes int64 // negative: none
 
-	now   fileSize // at the last observe
-	undos uint64   // kvcore.Counts.Undos at the last observe
+	now      fileSize // at the last observe
+	lastUndo int64    // kvcore.Store.LastUndo at the last observe
 
 	memoryCheckedAt int64     // now.written when the memory was last added up
 	crowdedSince    *fileSize // from which a file that is nearly full of history grows; nil for any other file
@@ -47,13 +47,12 @@ func (h *historySize) observe() {
 	// The file comes first, so that the puts that have filled it do not also count as its growth.
 	_, h.now.inUse = h.Store.Size()
 	isCrowded := h.isCrowded()
-	counts := h.Store.Counts()
-	h.now.written = counts.WrittenBytes()
-	undos := counts.Undos.Load()
+	h.now.written = h.Store.Counts().WrittenBytes()
+	lastUndo := h.Store.LastUndo()
 
 	switch {
-	case undos != h.undos, !h.Node.Status().IsLeader():
-		h.undos, h.memoryCheckedAt, h.crowdedSince = undos, h.now.written, nil
+	case lastUndo != h.lastUndo, !h.Node.Status().IsLeader():
+		h.lastUndo, h.memoryCheckedAt, h.crowdedSince = lastUndo, h.now.written, nil
 	case !isCrowded:
 		h.crowdedSince = nil
 	case h.crowdedSince == nil, h.now.inUse < h.crowdedSince.inUse:
@@ -123,5 +122,12 @@ func (h *historySize) blocksEndOfAlarm() bool {
 	const maxSlackBytes = 10 << 20
 	slack := min(maxSlackBytes, h.quotaBytes/4)
 	enough := h.quotaBytes - h.quotaBytes/freedDivisor
-	return h.now.inUse+slack > enough && h.Store.FileBytes(h.Store.TotalUsage().Bytes) < enough
+	usage := h.Store.TotalUsage()
+	if usage.History == 0 || h.now.inUse+slack <= enough {
+		return false
+	}
+
+	// The index does not know the overhead of pages, so it gives only the proportion.
+	currentKeys := float64(h.now.inUse) * float64(usage.Bytes) / float64(usage.Bytes+usage.History)
+	return int64(currentKeys) < enough
 }

@@ -142,6 +142,12 @@ func TestHistoryThatIsKeptInAFullStore(t *testing.T) {
 			s.overwrite(1)
 			s.raise(self)
 		}},
+		"an undo raises the alarm": {run: func(s *sizedStore) {
+			s.fill(60)
+			s.deletePrefix("")
+			s.undo(40)
+			s.raise(self)
+		}},
 		"current keys fill it": {run: func(s *sizedStore) {
 			s.overwrite(4)
 			s.fill(97)
