@@ -17,15 +17,14 @@ const versionMemoryBytes = 64
 type weighted struct{ revision, bytes int64 }
 
 // RevisionThatFrees returns the lowest revision at which a compaction frees freeBytes of [index.Usage.History], or else as
-// much as it may. A revision may be compacted only if keepBytes of puts have followed both it and the last undo. The
-// result is 0 if that leaves nothing to free. It reads the index of all that was written since the last compaction.
+// much as it may. A revision may be compacted only if keepBytes of puts have followed it. The result is 0 if that leaves
+// nothing to free. It reads the index of all that was written since the last compaction.
 func (s *Store) RevisionThatFrees(freeBytes, keepBytes int64) int64 {
 	v := s.view.Load()
 	var puts, obsolete []weighted
 	var putBytes int64
-	putsAfter := max(v.compact, v.lastUndo)
-	for version := range v.index.Versions(putsAfter) {
-		if !version.Deleted && version.Written > putsAfter {
+	for version := range v.index.Versions(v.compact) {
+		if !version.Deleted && version.Written > v.compact {
 			puts = append(puts, weighted{version.Written, version.Bytes})
 			putBytes += version.Bytes
 		}

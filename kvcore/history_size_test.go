@@ -72,7 +72,7 @@ func TestDeletionIsFreedOnlyAfterLaterPuts(t *testing.T) {
 	}
 }
 
-func TestPutsOfAnUndoFreeNoDeletion(t *testing.T) {
+func TestUndoIsRememberedOutsideTheChain(t *testing.T) {
 	file := backend.NewMemory()
 	s, other := must.Get(kvcore.Open(file, kvcore.Defaults())), openMemory(t)
 	put := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key), Value: make([]byte, 1000)} }
@@ -90,12 +90,15 @@ func TestPutsOfAnUndoFreeNoDeletion(t *testing.T) {
 
 	must.Get(s.Flush())
 	s = must.Get(kvcore.Open(file, kvcore.Defaults()))
-	if revision := s.RevisionThatFrees(1, 500); revision != 0 {
-		t.Errorf("after an undo and a restart: revision %d", revision)
+	if !s.IsUndoRecent(500) {
+		t.Error("the undo is not recent after a restart")
 	}
-	applyEach(s, put("c"))
-	if revision := s.RevisionThatFrees(1, 500); revision == 0 {
-		t.Error("nothing is freed after another put")
+
+	ineffective := must.Get(coordpb.OnBehalf("", 0, &pb.TxnRequest{}))
+	ineffective.Undo = true
+	applyEach(s, put("c"), ineffective)
+	if s.IsUndoRecent(500) {
+		t.Error("the undo is still recent after another put")
 	}
 }
 

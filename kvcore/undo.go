@@ -14,8 +14,24 @@ import (
 // release that ignores it does not compact early.
 var lastUndoKey = []byte("coorddLastUndo")
 
-// LastUndo returns the revision after the last request that was marked as an undo, or 0.
+// LastUndo returns the last revision that a request with the mark of an undo has written, or 0.
 func (s *Store) LastUndo() int64 { return s.view.Load().lastUndo }
+
+// IsUndoRecent reports whether the history has an undo after which puts have written fewer than this many bytes. It reads the
+// index of all history.
+func (s *Store) IsUndoRecent(bytes int64) bool {
+	v := s.view.Load()
+	if v.lastUndo <= max(v.compact, 0) {
+		return false
+	}
+
+	for version := range v.index.Versions(v.lastUndo) {
+		if !version.Deleted && version.Written > v.lastUndo {
+			bytes -= version.Bytes
+		}
+	}
+	return bytes > 0
+}
 
 // noteUndo follows each applied request.
 func (s *Store) noteUndo(req proto.Message) {
@@ -27,7 +43,8 @@ func (s *Store) noteUndo(req proto.Message) {
 		isUndo = r.Undo
 	}
 
-	if isUndo {
+	hasWritten := s.current.revision == s.txn.Main
+	if isUndo && hasWritten {
 		s.current.lastUndo = s.current.revision
 		s.queue(backend.Meta, lastUndoKey, words(s.current.revision))
 	}

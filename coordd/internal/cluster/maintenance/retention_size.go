@@ -14,7 +14,7 @@ const (
 	minPutsDivisor = 64
 	// One compaction frees at most this part, and at most half of the history. During the alarm NOSPACE, this part must be free.
 	freedDivisor = 8
-	// A compaction for the file waits until puts of this part have followed what it removes, and the last undo. So a
+	// Puts of this part must follow an undo before any early compaction, and a deletion before one for the file. So a
 	// deletion or an undo that fills the store stops it, and loses nothing within the retention.
 	keptDivisor = 32
 )
@@ -72,7 +72,28 @@ func (h *historySize) excess() (revision int64) {
 	if !h.RetentionIsUpperBound() || h.Store.IsCompacting() {
 		return 0
 	}
-	return max(h.excessInMemory(), h.excessInFile())
+
+	blocksAlarm := h.Now().Sub(h.inVainAt) >= withheldPause && h.blocksEndOfAlarm()
+	if blocksAlarm || h.isGrowing() {
+		revision = h.excessInFile()
+	}
+	revision = max(revision, h.excessInMemory())
+
+	// The undo may be unfinished, and its source is not known.
+	if revision > 0 && h.Store.IsUndoRecent(h.keptBytes()) {
+		revision = 0
+	}
+	if blocksAlarm && revision == 0 {
+		h.inVainAt = h.Now()
+	}
+	return revision
+}
+
+func (h *historySize) keptBytes() int64 {
+	if h.quotaBytes < 0 {
+		return DefaultQuotaBytes / keptDivisor
+	}
+	return h.quotaBytes / keptDivisor
 }
 
 // excessInMemory reads the whole index of the history, so it waits until puts can have added a quarter of the limit.
@@ -88,18 +109,9 @@ func (h *historySize) excessInMemory() (revision int64) {
 }
 
 func (h *historySize) excessInFile() (revision int64) {
-	blocksAlarm := h.Now().Sub(h.inVainAt) >= withheldPause && h.blocksEndOfAlarm()
-	if !blocksAlarm && !h.isGrowing() {
-		return 0
-	}
-
 	h.crowdedSince = nil
 	free := min(h.quotaBytes/freedDivisor, h.Store.TotalUsage().History/2)
-	revision = h.Store.RevisionThatFrees(free, h.quotaBytes/keptDivisor)
-	if blocksAlarm && revision == 0 {
-		h.inVainAt = h.Now()
-	}
-	return revision
+	return h.Store.RevisionThatFrees(free, h.keptBytes())
 }
 
 // isGrowing reports whether a crowded file has used up a quarter of its remaining room, and not only through deletions.

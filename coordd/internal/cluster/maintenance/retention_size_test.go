@@ -330,6 +330,28 @@ func TestHistoryKeepsToItsMemory(t *testing.T) {
 	}
 }
 
+// TestInterruptedUndoKeepsItsSource undoes the creation of so many keys that their old versions exceed the limit of memory.
+func TestInterruptedUndoKeepsItsSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSizedStore(t, newNode(t), DefaultQuotaBytes).start()
+		for i := range 40 {
+			s.write(&pb.PutRequest{Key: fmt.Appendf(nil, "/mistake/%0*d", 1<<19, i)})
+			s.write(&pb.PutRequest{Key: fmt.Appendf(nil, "/mistake/%0*d/", 1<<19, i)})
+		}
+		undo := must.Get(coordpb.OnBehalf("", 0, &pb.DeleteRangeRequest{Key: []byte("/mistake/"), RangeEnd: []byte("/mistake0")}))
+		undo.Undo = true
+		time.Sleep(time.Second)
+		s.write(undo)
+
+		if s.overwrite(100); s.store.CompactRevision() > 0 {
+			t.Errorf("after 16 MiB of other puts: compacted at revision %d", s.store.CompactRevision())
+		}
+		if s.overwrite(400); s.store.CompactRevision() <= 0 {
+			t.Error("nothing is compacted after 80 MiB of other puts")
+		}
+	})
+}
+
 // TestSkippedRevisionsAreNoHistory opens a store whose revision was raised without a compaction.
 func TestSkippedRevisionsAreNoHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
