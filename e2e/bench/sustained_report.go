@@ -22,27 +22,43 @@ const (
 	mib = 1 << 20
 	// promisedMemory is what docs/reference/requirements.md promises for a member, in bytes, without the mapped file.
 	promisedMemory = 256 * mib
-	// allowedGrowth is how much higher a peak may be in the last third of a run than before. Steady growth would make it 1.5.
+	// allowedGrowth is how much higher a value may be in the last third of a run than before. Steady growth would make it 1.5.
 	allowedGrowth = 1.15
 )
 
 // peaks has the highest values of any member in each third of a run, in bytes.
 type peaks struct {
 	memory, file [3]float64 // owned by sample while the load runs
+	// The peak of memory is that of a single moment, so only the mean shows whether memory grows. sample owns these too.
+	memorySums, samples [3]float64
 	// inUse shows growth that the file hides, because that grows in large steps.
 	inUse [3]float64 // owned by showProgress while the load runs
 }
 
 // raise records a value in the peak of the present third.
 func (r *sustainedRun) raise(thirds *[3]float64, value float64) {
-	third := min(3*r.elapsed()/r.length, 2)
+	third := r.third()
 	thirds[third] = max(thirds[third], value)
+}
+
+func (r *sustainedRun) third() int { return int(min(3*r.elapsed()/r.length, 2)) }
+
+// meanMemory returns the mean memory of the largest member in each third.
+func (p peaks) meanMemory() (means [3]float64) {
+	for i := range means {
+		means[i] = p.memorySums[i] / p.samples[i]
+	}
+	return means
 }
 
 // sample finds the peaks of memory and the file. It asks the kernel, and so also sees a member that is starting.
 func (r *sustainedRun) sample(t *experiment.T) {
 	for !r.over() {
-		r.raise(&r.peaks.memory, float64(largest(r.Members)))
+		memory, third := float64(largest(r.Members)), r.third()
+		r.raise(&r.peaks.memory, memory)
+		r.peaks.memorySums[third] += memory
+		r.peaks.samples[third]++
+
 		for _, m := range r.Members {
 			r.raise(&r.peaks.file, fileBytes(m))
 		}
@@ -65,7 +81,7 @@ func (p peaks) check() error {
 	if highest := slices.Max(p.memory[:]); highest > promisedMemory {
 		errs = append(errs, fmt.Errorf("a member has had %.0f MiB of memory, more than %d MiB", highest/mib, promisedMemory/mib))
 	}
-	return errors.Join(append(errs, checkLevel("memory", p.memory), checkLevel("the file", p.file), checkLevel("the space in use", p.inUse))...)
+	return errors.Join(append(errs, checkLevel("the mean memory", p.meanMemory()), checkLevel("the file", p.file), checkLevel("the space in use", p.inUse))...)
 }
 
 func checkLevel(what string, thirds [3]float64) error {
@@ -150,6 +166,7 @@ func (r *sustainedRun) printSummary(revision int64) {
 	fmt.Printf("\nLocks:           %d in %v, %d failed\n", locks, r.length, inGo.Failures+inPython.Failures)
 	fmt.Printf("Sustained rate:  %.0f locks/s: Go %.0f, Python %.0f\n", rate(locks), rate(inGo.Locks), rate(inPython.Locks))
 	fmt.Printf("Peak memory:     %s\n", describe(r.peaks.memory))
+	fmt.Printf("Mean memory:     %s\n", describe(r.peaks.meanMemory()))
 	fmt.Printf("Peak file size:  %s\n", describe(r.peaks.file))
 	fmt.Printf("Peak in use:     %s\n", describe(r.peaks.inUse))
 	fmt.Printf("Backup:          %d MiB for %d revisions\n", r.backup.bytes()/mib, revision)
