@@ -15,9 +15,11 @@ func TestPeaksMustLevelOffWithinThePromise(t *testing.T) {
 		"the file is large":    {peaks{memory: level, file: spike}, true},
 		"the file grows":       {peaks{memory: level, file: growing}, false},
 		"the file fills":       {peaks{memory: level, file: level, inUse: growing}, false},
-		"memory grows":         {peaks{memory: growing, file: level}, false},
+		"memory grows":         {peaks{memory: growing, memorySums: growing, file: level}, false},
+		"memory had a peak":    {peaks{memory: growing, memorySums: level, file: level}, true},
 		"memory was too large": {peaks{memory: spike, file: level}, false},
 	} {
+		c.samples = [3]float64{1, 1, 1}
 		if err := c.check(); (err == nil) != c.passes {
 			t.Errorf("%s: %v", name, err)
 		}
