@@ -41,6 +41,7 @@ type service struct {
 	keyFile      string
 	clientCAFile string
 	tokenFile    string
+	allowOpen    bool
 	groups       []string
 }
 
@@ -53,6 +54,7 @@ func serveCommand(f *pflag.FlagSet) command {
 	f.StringVar(&d.certFile, "tls-cert-file", "", "PEM file of the server certificate; enables https")
 	f.StringVar(&d.keyFile, "tls-key-file", "", "PEM file of its key")
 	f.StringVar(&d.clientCAFile, "client-ca-file", "", "PEM file of CAs; clients must have a certificate signed by one of them")
+	f.BoolVar(&d.allowOpen, "allow-open", false, "listen on the network without --token-file or --client-ca-file, although anyone there can then take and release slots")
 	return command{
 		Use:   "serve",
 		Short: "Serve FleetLock v1 for Zincati",
@@ -60,11 +62,13 @@ func serveCommand(f *pflag.FlagSet) command {
 with --fleet-lock, so this program is for etcd. Several servers can run for the same store.
 
 The base URL is http://127.0.0.1:3333/ unless --listen changes it. /healthz and /metrics are there too.
+The server acts with its own credentials for every client. So an address other than loopback needs
+--token-file, --client-ca-file or --allow-open.
 
 Only machines of -groups get slots; set-max sets their number for each group.
 
 Certificate, key and tokens can be replaced without a restart.`,
-		Example: `  locksmithctl --endpoint https://10.0.0.1:2379,https://10.0.0.2:2379 serve --listen 0.0.0.0:3333
+		Example: `  locksmithctl --endpoint https://10.0.0.1:2379,https://10.0.0.2:2379 serve --listen 0.0.0.0:3333 --token-file /etc/locksmith/tokens
   locksmithctl serve -groups workers,controllers -token-file /etc/locksmith/tokens \
     -tls-cert-file server.pem -tls-key-file server-key.pem`,
 		Doing: "serving",
@@ -87,23 +91,34 @@ Certificate, key and tokens can be replaced without a restart.`,
 			}
 			log := slog.New(slog.NewTextHandler(r.cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
 
-			environment.WarnOfEmpty(log, f, d.protections()...)
+			environment.WarnOfEmpty(log, f, "token-file", "tls-cert-file", "client-ca-file", "etcd-cafile", "credentials", "secret-file")
 			return r.connect(func(r request) error { return d.serve(r.Ctx, log) })
 		},
 	}
 }
 
-// protections returns the flags that would protect the service if they had a value.
-func (d *service) protections() []string {
-	names := []string{"token-file", "tls-cert-file", "client-ca-file", "etcd-cafile", "credentials", "secret-file"}
-	if d.listen == "" { // that means all addresses, not only loopback
-		names = append(names, "listen")
+// address returns where to listen. It refuses an address at which anyone on the network could act with this program's credentials.
+func (d *service) address() (*net.TCPAddr, error) {
+	at, err := net.ResolveTCPAddr("tcp", d.listen)
+	if err != nil {
+		return nil, fmt.Errorf("--listen %s: %w", d.listen, err)
 	}
-	return names
+
+	checksClients := d.tokenFile != "" || d.clientCAFile != ""
+	if at.IP.IsLoopback() || checksClients || d.allowOpen {
+		return at, nil
+	}
+	return nil, fmt.Errorf("--listen %q: anyone who reaches that address could take and release reboot slots. "+
+		"Give --token-file or --client-ca-file. To serve everybody, give --allow-open (%sALLOW_OPEN=true)", d.listen, variablePrefix)
 }
 
 // serve answers requests until ctx ends, and then finishes the current ones.
 func (d *service) serve(ctx context.Context, log *slog.Logger) error {
+	at, err := d.address()
+	if err != nil {
+		return err
+	}
+
 	if len(d.groups) == 0 {
 		d.groups = []string{d.groupName()}
 	}
@@ -117,7 +132,7 @@ func (d *service) serve(ctx context.Context, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	l, err := net.Listen("tcp", d.listen)
+	l, err := net.ListenTCP("tcp", at)
 	if err != nil {
 		return fmt.Errorf("--listen %s: %w", d.listen, err)
 	}
@@ -135,17 +150,13 @@ func (d *service) serve(ctx context.Context, log *slog.Logger) error {
 	return serveUntil(ctx, server, netutil.LimitListener(l, maxConnections))
 }
 
-// announce logs the address and the groups, and warns if there is no authentication.
+// announce logs the address and the groups.
 func (d *service) announce(l net.Listener, log *slog.Logger) {
 	scheme := "http"
 	if d.certFile != "" {
 		scheme = "https"
 	}
 	log.Info("serving FleetLock", "base_url", scheme+"://"+l.Addr().String()+"/", "groups", d.groups, "store", d.client.Endpoints)
-	at, ok := l.Addr().(*net.TCPAddr)
-	if d.tokenFile == "" && d.clientCAFile == "" && !(ok && at.IP.IsLoopback()) {
-		log.Warn("no authentication: every client that reaches this address can take slots; set -token-file or -client-ca-file")
-	}
 }
 
 // serveUntil serves until ctx ends, and lets the current requests finish.
@@ -211,6 +222,11 @@ func (d *service) withMonitoring(h *fleetlock.Handler) http.Handler {
 			}
 			fmt.Fprintln(w, "ok")
 		default:
+			// Browsers send this header with every POST. Without TLS, a foreign page can reach even loopback by DNS rebinding.
+			if r.TLS == nil && r.Header.Get("Origin") != "" {
+				http.Error(w, "web pages may not call this server", http.StatusForbidden)
+				return
+			}
 			h.ServeHTTP(w, r)
 		}
 	})

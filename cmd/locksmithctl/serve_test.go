@@ -239,3 +239,44 @@ func TestServeStartsWithEmptyProtectionsAndNamesThem(t *testing.T) {
 		}
 	}
 }
+
+func TestServeNeedsProtectionOnTheNetwork(t *testing.T) {
+	for name, c := range map[string]struct {
+		service   service
+		isRefused bool
+	}{
+		"loopback":              {service{listen: "127.0.0.1:3333"}, false},
+		"localhost":             {service{listen: "localhost:3333"}, false},
+		"one address":           {service{listen: "192.0.2.1:3333"}, true},
+		"all addresses":         {service{listen: "[::]:3333"}, true},
+		"only a port":           {service{listen: ":3333"}, true},
+		"an empty setting":      {service{}, true},
+		"TLS that checks no CA": {service{listen: ":3333", certFile: "server.pem"}, true},
+		"tokens":                {service{listen: ":3333", tokenFile: "tokens"}, false},
+		"a CA":                  {service{listen: ":3333", certFile: "server.pem", clientCAFile: "ca.pem"}, false},
+		"--allow-open":          {service{listen: ":3333", allowOpen: true}, false},
+	} {
+		if _, err := c.service.address(); (err != nil) != c.isRefused {
+			t.Errorf("%s: %v; want a refusal: %t", name, err, c.isRefused)
+		}
+	}
+}
+
+func TestServeRefusesWebPages(t *testing.T) {
+	base := startServe(t, "-endpoint", coorddtest.Start(t))
+	r, err := http.NewRequestWithContext(t.Context(), "POST", base+"v1/pre-reboot", strings.NewReader(`{"client_params":{"id":"a","group":"default"}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Host = "page.example:3333"
+	r.Header.Set("Origin", "http://"+r.Host)
+	r.Header.Set("fleet-lock-protocol", "true")
+
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if status, text := finish(t, response); status != http.StatusForbidden {
+		t.Errorf("status %d %s, want 403", status, text)
+	}
+}

@@ -44,7 +44,7 @@ example tls 'new() {'
 sign server ca -addext subjectAltName=IP:127.0.0.1
 (umask 077 && echo $id >/etc/locksmith/tokens)
 steady() { curl -f --cacert ca.pem "$1/v1/steady-state" -H 'fleet-lock-protocol: true' -d '{"client_params": {"id": "z", "group": "'"$2"'"}}'; }
-help 'locksmithctl * serve --listen *' until 'steady http://10.0.0.1:3333 default'
+help 'locksmithctl * serve --listen *' until "steady http://zincati:$id@10.0.0.1:3333 default"
 help 'locksmithctl serve *' until "steady https://zincati:$id@127.0.0.1:3333 workers"
 
 # The FleetLock server stands in for nginx, since it answers /healthz.
