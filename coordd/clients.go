@@ -60,11 +60,10 @@ func serveClients(ctx context.Context, cfg *Config, r *replica.Replica, p *ports
 		return nil, err
 	}
 	handler = httpapi.GuardMarked(handler, c.rpc.Server)
-	origins, unusable := httpapi.ParseOrigins(cfg.CORS)
-	if len(unusable) > 0 {
+	if _, unusable := httpapi.ParseOrigins(cfg.CORS); len(unusable) > 0 {
 		r.Logger.Warn("ignoring --cors values that match no origin: give scheme, host and port, such as https://console.example.com:8443", "values", unusable)
 	}
-	c.http = httpapi.NewServer(httpapi.GuardOrigin(handler, origins, cfg.HostWhitelist), r.Logger)
+	c.http = httpapi.NewServer(cfg.guardAgainstPages(handler), r.Logger)
 	c.probes = httpapi.NewServer(httpapi.ProbesOnly(handler), r.Logger)
 	if len(cfg.ListenClientHTTPURLs) == 0 {
 		c.rpc.GRPC.HTTP, c.rpc.GRPC.IsStream = c.http.Handler, httpapi.IsStream

@@ -69,8 +69,7 @@ func serveWaiting(ctx context.Context, cfg *Config, p *ports, places *clientconn
 	if !retry.Until(ctx, reasonInterval, func() bool { return reason() != "" }) {
 		return
 	}
-	origins, _ := httpapi.ParseOrigins(cfg.CORS) // the member warns of the others
-	web := httpapi.NewServer(httpapi.GuardOrigin(handler, origins, cfg.HostWhitelist), p.log)
+	web := httpapi.NewServer(cfg.guardAgainstPages(handler), p.log)
 	defer web.Close()
 	calls := grpcserver.New(grpcserver.Config{
 		Unknown: func(method string) error {

@@ -1,8 +1,11 @@
 package coordd_test
 
 import (
+	"context"
 	"log/slog"
+	"net"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -93,6 +96,59 @@ func TestForeignPagesCannotWrite(t *testing.T) {
 			if (response.StatusCode == http.StatusForbidden) != refused {
 				t.Errorf("POST %s from %s: %s, want it refused: %t", path, page, response.Status, refused)
 			}
+		}
+	}
+}
+
+// TestBrowserNeedsAKnownName uses a port that is not on loopback, like that of a container.
+func TestBrowserNeedsAKnownName(t *testing.T) {
+	socket := filepath.Join(t.TempDir(), "s")
+	cfg := coordd.Defaults()
+	cfg.DataDir = t.TempDir()
+	cfg.ListenClientURLs, cfg.AdvertiseClientURLs = []string{"unix://" + socket}, []string{"http://store.example:2379"}
+	cfg.ListenPeerURLs, cfg.InitialAdvertisePeerURLs = []string{"http://127.0.0.1:0"}, []string{"http://member.example:2380"}
+	server, err := coordd.Start(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(server.Stop)
+	<-server.Ready()
+
+	browser := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", socket)
+	}}
+	for _, c := range []struct {
+		method, host, path string
+		status             int
+	}{
+		{"POST", "page.example", "/v3/kv/put", http.StatusForbidden},
+		{"GET", "page.example", "/v2/keys/", http.StatusForbidden},
+		{"GET", "page.example", "/console/", http.StatusForbidden},
+		{"GET", "page.example", "/health/../v2/keys/", http.StatusTemporaryRedirect}, // to a path that is refused
+		{"GET", "page.example", "/health/%2e%2e/v2/keys/", http.StatusNotFound},
+		{"GET", "page.example", "/health", http.StatusOK},
+		{"GET", "page.example", "/metrics", http.StatusOK},
+		{"POST", "store.example", "/v3/kv/put", http.StatusOK},
+		{"POST", "member.example", "/v3/kv/put", http.StatusOK},
+		{"POST", "127.0.0.1", "/v3/kv/put", http.StatusOK},
+	} {
+		page := "http://" + c.host + ":2379"
+		r, err := http.NewRequestWithContext(t.Context(), c.method, page+c.path, strings.NewReader(`{"key":"aw=="}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("User-Agent", "Mozilla/5.0")
+		if c.method == http.MethodPost {
+			r.Header.Set("Origin", page)
+		}
+
+		response, err := browser.RoundTrip(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		if response.StatusCode != c.status {
+			t.Errorf("%s %s%s: %s, want %d", c.method, page, c.path, response.Status, c.status)
 		}
 	}
 }

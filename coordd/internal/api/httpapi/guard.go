@@ -11,31 +11,36 @@ import (
 // everyOrigin stands for all web pages in a list of origins.
 const everyOrigin = "*"
 
-// GuardOrigin decides which web pages may call the member from a user's browser: its own, and those of
-// the origins. Other pages can neither change anything nor read answers. Programs other
-// than browsers may always call. A request without TLS must use one of hosts as this member's name;
-// "*" or an empty list allows any name. This prevents DNS rebinding: an attacker's host name could
-// lead to this member, and a page under that name would have the member's own origin. On loopback,
-// a browser may use only a name that hosts or origins have.
-func GuardOrigin(next http.Handler, origins, hosts []string) http.Handler {
+// WebAccess says under which names, and from which web pages, a member may be called.
+type WebAccess struct {
+	Origins    []string // of other pages that may call, from ParseOrigins
+	Whitelist  []string // the only host names for requests without TLS; "*" or an empty list allows any
+	Advertised []string // the member's own URLs
+}
+
+// GuardOrigin decides which web pages may call the member from a user's browser: its own, and those of the origins. Other pages
+// can neither change anything nor read answers. Programs other than browsers need only a name on the whitelist.
+//
+// Without TLS, a browser must also use an address or a known name. This prevents DNS rebinding: an attacker's host name could
+// lead to this member, and a page under that name would have the member's own origin.
+func GuardOrigin(next http.Handler, access WebAccess) http.Handler {
+	known := access.knownNames()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := (&url.URL{Host: r.Host}).Hostname()
-		if r.TLS == nil && len(hosts) > 0 && !slices.Contains(hosts, "*") && !slices.Contains(hosts, host) {
+		if r.TLS == nil && !access.whitelists(host) {
 			http.Error(w, "this member is not known by that host name: it is not in --host-whitelist", http.StatusMisdirectedRequest)
 			return
 		}
 
-		ownOrigin, _ := parseOrigin("http://" + r.Host)
-		isKnownName := slices.Contains(hosts, host) || slices.Contains(origins, ownOrigin)
-
 		switch {
-		case slices.Contains(origins, everyOrigin):
+		case slices.Contains(access.Origins, everyOrigin):
 			allowOrigin(w, everyOrigin)
-		case mayBeRebound(r, host) && !isKnownName:
-			http.Error(w, "a browser must reach this member as localhost or by its address, unless this origin is in --cors", http.StatusForbidden)
-			return
-		case slices.Contains(origins, originOf(r)):
+		case slices.Contains(access.Origins, originOf(r)):
 			allowOrigin(w, r.Header.Get("Origin"))
+		case mayBeRebound(r, canonicalName(host), known) && !isProbe(r):
+			http.Error(w, "without TLS, a browser must reach this member by its address, as localhost or by an advertised name. "+
+				"If this name is yours, add http://"+r.Host+" to --cors", http.StatusForbidden)
+			return
 		case isHarmless(r):
 		case isCrossOrigin(r):
 			http.Error(w, "this web page may not call the member: its origin is not in --cors. A reverse proxy must keep the Host header", http.StatusForbidden)
@@ -49,18 +54,33 @@ func GuardOrigin(next http.Handler, origins, hosts []string) http.Handler {
 	})
 }
 
-// mayBeRebound reports whether a browser reaches this member on loopback under a name that somebody else may control.
-func mayBeRebound(r *http.Request, host string) bool {
-	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if r.TLS != nil || !ok || !local.IP.IsLoopback() {
-		return false
-	}
-	if net.ParseIP(host) != nil || host == "localhost" || strings.HasSuffix(host, ".localhost") {
-		return false
-	}
+func (a WebAccess) whitelists(host string) bool {
+	return len(a.Whitelist) == 0 || slices.Contains(a.Whitelist, "*") || slices.Contains(a.Whitelist, host)
+}
 
-	// Browsers send this header only to loopback's own names, and over TLS, which a proxy may end.
-	if r.Header.Get("Sec-Fetch-Site") != "" {
+// knownNames returns the host names that the settings mention. The operator controls or trusts those.
+func (a WebAccess) knownNames() (names []string) {
+	for _, host := range a.Whitelist {
+		names = append(names, canonicalName(host))
+	}
+	for _, text := range slices.Concat(a.Advertised, a.Origins) {
+		if u, err := url.Parse(strings.TrimSpace(text)); err == nil && strings.HasPrefix(u.Scheme, "http") {
+			names = append(names, canonicalName(u.Hostname()))
+		}
+	}
+	return names
+}
+
+func canonicalName(host string) string { return strings.ToLower(strings.TrimSuffix(host, ".")) }
+
+// mayBeRebound reports whether a browser reaches this member under a name that somebody else may control. The address of the
+// port says nothing about that: the browser may be on the same network, or on the host of a container.
+func mayBeRebound(r *http.Request, host string, known []string) bool {
+	isLocalhost := host == "localhost" || strings.HasSuffix(host, ".localhost")
+	switch {
+	case r.TLS != nil, net.ParseIP(host) != nil, isLocalhost, slices.Contains(known, host):
+		return false
+	case r.Header.Get("Sec-Fetch-Site") != "": // browsers send it only to loopback's own names, and over TLS, which a proxy may end
 		return false
 	}
 	return r.Header.Get("Origin") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/") // a page's own GET has no Origin
@@ -86,14 +106,18 @@ func isHarmless(r *http.Request) bool {
 // for monitoring.
 func ProbesOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-		switch first {
-		case "metrics", "health", "livez", "readyz":
-			next.ServeHTTP(w, r)
-		default:
+		if !isProbe(r) {
 			http.NotFound(w, r)
+			return
 		}
+		next.ServeHTTP(w, r)
 	})
+}
+
+// isProbe reports whether a request is for metrics or a health check. Monitoring services often call themselves a browser.
+func isProbe(r *http.Request) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	return slices.Contains([]string{"metrics", "health", "livez", "readyz"}, first)
 }
 
 // ParseOrigins reads the values of --cors: "*" for every page, or origins such as

@@ -26,45 +26,57 @@ func TestHostWhitelist(t *testing.T) {
 			request.TLS = new(tls.ConnectionState)
 		}
 		w := httptest.NewRecorder()
-		GuardOrigin(teapot, nil, c.hosts).ServeHTTP(w, request)
+		GuardOrigin(teapot, WebAccess{Whitelist: c.hosts}).ServeHTTP(w, request)
 		if w.Code != c.status {
 			t.Errorf("%s: status %d, want %d", name, w.Code, c.status)
 		}
 	}
 }
 
-func TestPageCannotRebindItsNameToLoopback(t *testing.T) {
-	const browser = "Mozilla/5.0"
-	server := httptest.NewServer(GuardOrigin(teapot, []string{"http://listed.example"}, []string{"*"}))
-	defer server.Close()
+func TestPageCannotRebindItsName(t *testing.T) {
+	const passes, refused = http.StatusTeapot, http.StatusForbidden
+	guarded := GuardOrigin(teapot, WebAccess{
+		Origins: []string{"https://app.example"}, Whitelist: []string{"*", "listed.example"},
+		Advertised: []string{"http://Member.example:2379", "unix://page.example:2379"},
+	})
 
 	for name, c := range map[string]struct {
-		host, header, value string
-		status              int
+		url, header, value string // the request is a browser's, unless the header changes that
+		status             int
 	}{
-		"a page's write":          {"page.example", "Origin", "http://page.example", http.StatusForbidden},
-		"a page's read":           {"page.example", "User-Agent", browser, http.StatusForbidden},
-		"a program":               {"page.example", "User-Agent", "curl/8", http.StatusTeapot},
-		"a proxy that ends TLS":   {"page.example", "Sec-Fetch-Site", "same-origin", http.StatusTeapot},
-		"a listed name":           {"listed.example", "User-Agent", browser, http.StatusTeapot},
-		"the console's own name":  {"localhost:2379", "User-Agent", browser, http.StatusTeapot},
-		"the console, by address": {"[::1]:2379", "User-Agent", browser, http.StatusTeapot},
-	} {
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+"/v2/keys", http.NoBody)
-		if err != nil {
-			t.Fatal(err)
-		}
-		request.Host = c.host
-		request.Header.Set("User-Agent", browser)
-		request.Header.Set(c.header, c.value)
+		"a page's read":                {url: "http://page.example/v2/keys", status: refused},
+		"a page that hides its agent":  {"http://page.example/v2/keys", "Origin", "http://page.example", refused},
+		"a page that hides its origin": {"http://page.example/v2/keys", "Origin", "null", refused},
+		"below an advertised name":     {url: "http://a.member.example/v2/keys", status: refused},
+		"a name that looks local":      {url: "http://localhost.page.example/v2/keys", status: refused},
+		"a path that looks like probe": {url: "http://page.example/healthy", status: refused},
 
-		response, err := server.Client().Do(request)
-		if err != nil {
-			t.Fatal(err)
+		"a program":              {"http://page.example/v2/keys", "User-Agent", "curl/8", passes},
+		"a proxy that ends TLS":  {"http://page.example/v2/keys", "Sec-Fetch-Site", "same-origin", passes},
+		"a page of --cors":       {"http://balancer.example/v2/keys", "Origin", "https://app.example", passes},
+		"TLS":                    {url: "https://page.example/v2/keys", status: passes},
+		"localhost":              {url: "http://localhost:2379/v2/keys", status: passes},
+		"an IPv4 address":        {url: "http://192.0.2.1:2379/v2/keys", status: passes},
+		"an IPv6 address":        {url: "http://[::1]:2379/v2/keys", status: passes},
+		"an advertised name":     {url: "http://member.example:8080/v2/keys", status: passes},
+		"the same, with its dot": {url: "http://member.example./v2/keys", status: passes},
+		"a name of --cors":       {url: "http://app.example:2379/v2/keys", status: passes},
+		"a whitelisted name":     {url: "http://listed.example/v2/keys", status: passes},
+		"a health check":         {url: "http://page.example/readyz/learner", status: passes},
+		"metrics":                {url: "http://page.example/metrics", status: passes},
+	} {
+		request := httptest.NewRequest(http.MethodGet, c.url, nil)
+		if c.header != "Origin" {
+			request.Header.Set("User-Agent", "Mozilla/5.0")
 		}
-		response.Body.Close()
-		if response.StatusCode != c.status {
-			t.Errorf("%s: status %d, want %d", name, response.StatusCode, c.status)
+		if c.header != "" {
+			request.Header.Set(c.header, c.value)
+		}
+
+		w := httptest.NewRecorder()
+		guarded.ServeHTTP(w, request)
+		if w.Code != c.status {
+			t.Errorf("%s: status %d, want %d", name, w.Code, c.status)
 		}
 	}
 }

@@ -101,7 +101,7 @@ func TestGuardOrigin(t *testing.T) {
 				}
 			}
 			w := httptest.NewRecorder()
-			GuardOrigin(teapot, origins, nil).ServeHTTP(w, request)
+			GuardOrigin(teapot, WebAccess{Origins: origins, Advertised: []string{"http://member:2379", "http://coordd.lan:2379"}}).ServeHTTP(w, request)
 			if allowed := w.Header().Get("Access-Control-Allow-Origin"); w.Code != c.status || allowed != c.allowed {
 				t.Errorf("status %d, allowed origin %q; want %d, %q", w.Code, allowed, c.status, c.allowed)
 			}
