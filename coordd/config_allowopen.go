@@ -3,6 +3,7 @@ package coordd
 import (
 	"fmt"
 	"log/slog"
+	"net"
 	"net/url"
 	"slices"
 	"strings"
@@ -11,28 +12,40 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage"
 )
 
-// A port is open if anyone on the network can read and change all keys through it. A machine with Join listens on the network
-// although no setting says so. Therefore it needs AllowOpen to found a cluster with an open port, or to move such a port from
-// loopback to the network. A cluster that is open already keeps running and growing: a refusal would turn an upgrade into
-// an outage.
+// A port is open if anyone on the network can read and change all keys through it. A new cluster with an open port needs AllowOpen,
+// whether it is empty or restored. A machine with Join listens on the network although no setting says so. Therefore it also
+// needs AllowOpen to move such a port from loopback to the network. A cluster that is open already keeps running and growing:
+// a refusal would turn an upgrade into an outage.
 
 // guardsAgainstOpening reports whether this machine must refuse to open a store to the network.
-func (c *Config) guardsAgainstOpening() bool { return c.joins() && !c.hasSecret() && !c.AllowOpen }
+func (c *Config) guardsAgainstOpening() bool { return !c.hasSecret() && !c.AllowOpen }
 
-// openURLs returns the listen URLs of the open ports of a machine without a secret. Users protect only the client port.
-func (c *Config) openURLs(hasUsers bool) (clients, peers []string) {
+// openURLs returns the URLs of the open ports of a machine without a secret. Users protect only the client port.
+func (c *Config) openURLs(p *ports, hasUsers bool) (clients, peers []string) {
 	if !hasUsers {
-		clients = unguarded(slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), &c.ClientTLS)
+		clients = unguarded(p.clients, &c.ClientTLS)
 	}
-	return clients, unguarded(c.ListenPeerURLs, &c.PeerTLS)
+	return clients, unguarded(p.peers, &c.PeerTLS)
 }
 
-// unguarded returns the listen URLs that other machines can use without a certificate.
-func unguarded(listen []string, t *TLS) (urls []string) {
-	for _, text := range listen {
-		u, _ := url.Parse(text) // Validate has parsed it
-		if !isLocal(u) && !t.guards(u) {
-			urls = append(urls, text)
+// unguarded returns the URLs at which other machines can use the listeners without a certificate.
+func unguarded(listeners []*listener, t *TLS) (urls []string) {
+	for _, l := range listeners {
+		at, isTCP := l.Addr().(*net.TCPAddr)
+		if !isTCP || at.IP.IsLoopback() {
+			continue
+		}
+
+		address := l.address
+		if !sameAddress(at, l.network, address) { // a socket from systemd need not have the address of its URL
+			address = at.String()
+		}
+
+		switch {
+		case l.Clear:
+			urls = append(urls, "http://"+address)
+		case !t.verifies():
+			urls = append(urls, "https://"+address)
 		}
 	}
 	return urls
@@ -47,43 +60,47 @@ func onNetwork(urls []string) bool {
 }
 
 // checkFounding refuses to found an empty cluster with an open port.
-func (c *Config) checkFounding() error {
+func (c *Config) checkFounding(p *ports) error {
 	if !c.guardsAgainstOpening() {
 		return nil
 	}
-	return refuseOpen("this machine does not start a new cluster", slices.Concat(c.openURLs(false)))
+	return refuseOpen("this machine does not start a new cluster", slices.Concat(c.openURLs(p, false)))
 }
 
 // admitOpenPorts refuses data that this start would open to the network.
-func (c *Config) admitOpenPorts(data *storage.Storage, log *slog.Logger) error {
-	switch {
-	case !c.guardsAgainstOpening(), data.Observes():
+func (c *Config) admitOpenPorts(p *ports, data *storage.Storage, log *slog.Logger) error {
+	if !c.guardsAgainstOpening() || data.Observes() {
 		return nil
-	case data.Store != nil:
-		return c.checkNotOpenedNow(data)
 	}
 
-	// Only the search shows whether a cluster exists, and it may wait long for the other machines.
-	if err := c.checkFounding(); err != nil {
-		log.Warn("this machine can only join a cluster that is open already", "why", err)
+	if data.Store == nil {
+		// Only the search shows whether a cluster exists, and it may wait long for the other machines.
+		if err := c.checkFounding(p); err != nil {
+			log.Warn("this machine can only join a cluster that is open already", "why", err)
+		}
+		return nil
+	}
+
+	clients, peers := c.openURLs(p, data.Store.Auth().Enabled())
+	switch {
+	case data.BeginsCluster(): // as after a restore
+		return refuseOpen("this machine does not start a new cluster with the data in "+c.dataDir(), slices.Concat(clients, peers))
+	case c.joins():
+		return c.checkNotMovedToNetwork(data, clients, peers)
 	}
 	return nil
 }
 
-// checkNotOpenedNow refuses an open port that the cluster has not had on the network before.
-func (c *Config) checkNotOpenedNow(data *storage.Storage) error {
+// checkNotMovedToNetwork refuses those open URLs of a machine with Join that its cluster has not had on the network before.
+func (c *Config) checkNotMovedToNetwork(data *storage.Storage, clients, peers []string) error {
+	if !data.HasRun(data.MemberID) { // it joins the members that have served
+		return nil
+	}
+
 	members := data.Store.Members()
 	var servedAt []string
 	for _, m := range members {
 		servedAt = append(servedAt, m.GetClientUrls()...)
-	}
-
-	clients, peers := c.openURLs(data.Store.Auth().Enabled())
-	if len(servedAt) == 0 { // as after a restore
-		return refuseOpen("this machine does not start a new cluster with the data in "+c.dataDir(), slices.Concat(clients, peers))
-	}
-	if !data.HasRun(data.MemberID) { // it joins the members that have served
-		return nil
 	}
 
 	// What a single member has advertised proves nothing, because nobody had to reach it there.
@@ -108,6 +125,6 @@ func refuseOpen(refusal string, urls []string) error {
 	}
 	return fmt.Errorf("%w: %s: anyone who reaches %s could read and change all keys. "+
 		"Run 'coordctl secret new /etc/coordd/secret', copy that file to all machines, and name it in --secret-file (COORDD_SECRET_FILE): "+
-		"see docs/guides/cluster.md. With your own CA, give --client-cert-auth and --peer-client-cert-auth instead. "+
+		"see docs/guides/cluster.md. With your own CA, give https URLs, --trusted-ca-file and --peer-trusted-ca-file instead. "+
 		"For an open cluster, give --allow-open (COORDD_ALLOW_OPEN=true)", ErrConfig, refusal, strings.Join(urls, " or "))
 }

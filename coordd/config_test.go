@@ -13,17 +13,21 @@ func TestValidate(t *testing.T) {
 		edit func(*Config)
 		want string // in the error; empty: none
 	}{
-		"https without a certificate":    {func(c *Config) { c.ListenClientURLs = []string{"https://127.0.0.1:1"} }, "--cert-file"},
-		"unixs without a certificate":    {func(c *Config) { c.ListenClientURLs = []string{"unixs:///s"} }, "--cert-file"},
-		"metrics without a certificate":  {func(c *Config) { c.ListenMetricsURLs = []string{"https://127.0.0.1:1"} }, "--cert-file"},
-		"peers without a certificate":    {func(c *Config) { c.ListenPeerURLs = []string{"https://127.0.0.1:1"} }, "--peer-cert-file"},
-		"https with a certificate":       {func(c *Config) { c.ListenClientURLs, c.ClientTLS = []string{"https://127.0.0.1:1"}, pair }, ""},
-		"https with auto-tls":            {func(c *Config) { c.ListenClientURLs, c.ClientTLS.Auto = []string{"https://127.0.0.1:1"}, true }, ""},
-		"a certificate without key":      {func(c *Config) { c.ClientTLS.CertFile = "c" }, "--key-file"},
-		"a client key alone":             {func(c *Config) { c.PeerTLS.ClientKeyFile = "k" }, "--peer-client-cert-file"},
-		"client-cert-auth alone":         {func(c *Config) { c.ClientTLS.ClientCertAuth = true }, "--client-cert-auth"},
-		"auto-tls with client-cert-auth": {func(c *Config) { c.PeerTLS.Auto, c.PeerTLS.ClientCertAuth = true, true }, "--peer-auto-tls"},
-		"names without client-cert-auth": {func(c *Config) { c.ClientTLS = pair; c.ClientTLS.AllowedHostname = []string{"x"} }, "--trusted-ca-file"},
+		"https without a certificate":            {func(c *Config) { c.ListenClientURLs = []string{"https://127.0.0.1:1"} }, "--cert-file"},
+		"unixs without a certificate":            {func(c *Config) { c.ListenClientURLs = []string{"unixs:///s"} }, "--cert-file"},
+		"metrics without a certificate":          {func(c *Config) { c.ListenMetricsURLs = []string{"https://127.0.0.1:1"} }, "--cert-file"},
+		"peers without a certificate":            {func(c *Config) { c.ListenPeerURLs = []string{"https://127.0.0.1:1"} }, "--peer-cert-file"},
+		"https with a certificate":               {func(c *Config) { c.ListenClientURLs, c.ClientTLS = []string{"https://127.0.0.1:1"}, pair }, ""},
+		"https with auto-tls":                    {func(c *Config) { c.ListenClientURLs, c.ClientTLS.Auto = []string{"https://127.0.0.1:1"}, true }, ""},
+		"a certificate without key":              {func(c *Config) { c.ClientTLS.CertFile = "c" }, "--key-file"},
+		"a client key alone":                     {func(c *Config) { c.PeerTLS.ClientKeyFile = "k" }, "--peer-client-cert-file"},
+		"client-cert-auth alone":                 {func(c *Config) { c.ClientTLS.ClientCertAuth = true }, "--client-cert-auth"},
+		"auto-tls with client-cert-auth":         {func(c *Config) { c.PeerTLS.Auto, c.PeerTLS.ClientCertAuth = true, true }, "--peer-auto-tls"},
+		"names without client-cert-auth":         {func(c *Config) { c.ClientTLS = pair; c.ClientTLS.AllowedHostname = []string{"x"} }, "--trusted-ca-file"},
+		"client-cert-auth without a CA":          {func(c *Config) { c.ClientTLS = pair; c.ClientTLS.ClientCertAuth = true }, "--client-cert-auth needs --trusted-ca-file"},
+		"the same for peers":                     {func(c *Config) { c.PeerTLS = pair; c.PeerTLS.ClientCertAuth = true }, "--peer-client-cert-auth needs --peer-trusted-ca-file"},
+		"client-cert-auth without a certificate": {func(c *Config) { c.ClientTLS = TLS{ClientCertAuth: true, TrustedCAFile: "ca"} }, "needs --cert-file"},
+
 		"two kinds of names": {func(c *Config) {
 			c.PeerTLS = pair
 			c.PeerTLS.ClientCertAuth, c.PeerTLS.AllowedCN, c.PeerTLS.AllowedHostname = true, []string{"x"}, []string{"x"}

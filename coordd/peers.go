@@ -20,8 +20,8 @@ type peers struct {
 }
 
 // serveSearch answers other machines and health checks while this machine searches its cluster.
-func serveSearch(p *ports, search *bootstrap.Search) *peers {
-	return servePeers(p, bootstrap.ServerOptions(), search, waitingHandler(search.Reason))
+func serveSearch(cfg *Config, p *ports, search *bootstrap.Search) *peers {
+	return servePeers(p, bootstrap.ServerOptions(), search, cfg.guardAgainstPages(waitingHandler(search.Reason)))
 }
 
 // servePeers answers the other machines.

@@ -94,7 +94,9 @@ func (s *Server) start(cfg *Config) (err error) {
 	if s.ports, err = openPorts(cfg, s.log, s.run); err != nil {
 		return err
 	}
-	if s.storage, err = storage.Open(cfg.forStorage(s.ports.security.peer.Dial, s.log)); err != nil {
+	data := cfg.forStorage(s.ports.security.peer.Dial, s.log)
+	data.FoundingRefusal = cfg.checkFounding(s.ports)
+	if s.storage, err = storage.Open(data); err != nil {
 		return err
 	}
 	if err := cfg.admitEmptySecret(s.storage, s.log); err != nil {
@@ -103,7 +105,7 @@ func (s *Server) start(cfg *Config) (err error) {
 	if err := cfg.admitAllowPlain(s.storage); err != nil {
 		return err
 	}
-	if err := cfg.admitOpenPorts(s.storage, s.log); err != nil {
+	if err := cfg.admitOpenPorts(s.ports, s.storage, s.log); err != nil {
 		return err
 	}
 	s.followAddress(cfg)
@@ -113,7 +115,7 @@ func (s *Server) start(cfg *Config) (err error) {
 			TLS: s.ports.security.dialWithoutData, OtherSecret: s.ports.security.otherSecret, Logger: s.log, Process: member.RandomID(),
 			Interval: replica.AnnounceEvery * cfg.ElectionTimeout, Quiet: quietFor * cfg.ElectionTimeout,
 		}
-		s.peers = serveSearch(s.ports, search)
+		s.peers = serveSearch(cfg, s.ports, search)
 		s.running.Go(func() { s.settle(cfg, search) })
 		return s.tellClients(cfg, search.Reason)
 	}
@@ -158,7 +160,7 @@ func (s *Server) settle(cfg *Config, search *bootstrap.Search) {
 		return
 	}
 	if cluster == nil {
-		if err := cfg.checkFounding(); err != nil {
+		if err := cfg.checkFounding(s.ports); err != nil {
 			s.fail(err)
 			return
 		}

@@ -14,7 +14,7 @@ func (c *Config) peersAcceptClients() bool {
 	switch {
 	case !clients.verifies(), len(peers.AllowedCN)+len(peers.AllowedHostname) > 0:
 		return false
-	case clients.TrustedCAFile == peers.TrustedCAFile: // also if both trust the system's CAs
+	case clients.TrustedCAFile == peers.TrustedCAFile:
 		return true
 	}
 	trusted := readCAs(peers.TrustedCAFile)

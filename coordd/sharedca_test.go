@@ -54,7 +54,6 @@ func TestPeersAcceptClients(t *testing.T) {
 		"one of several CAs":          {trust(root.Cert), trust(namesake.Cert, root.Cert), true},
 		"a renewed CA":                {trust(root.Cert), trust(renewed.Cert), true},
 		"members trust the root":      {trust(forClients), trust(root.Cert), true},
-		"the system's CAs":            {TLS{ClientCertAuth: true}, TLS{ClientCertAuth: true}, true},
 	} {
 		if got := (&Config{ClientTLS: c.clients, PeerTLS: c.peers}).peersAcceptClients(); got != c.want {
 			t.Errorf("%s: %t, want %t", name, got, c.want)

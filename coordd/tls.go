@@ -54,7 +54,7 @@ func (t *TLS) String() string {
 	}
 	s := "certificate " + t.CertFile
 	if t.verifies() {
-		s += ", the other side's is needed, of " + cmp.Or(t.TrustedCAFile, "the system's CAs")
+		s += ", the other side's is needed, of " + t.TrustedCAFile
 	}
 	if t.CRLFile != "" {
 		s += ", revoked " + t.CRLFile
@@ -78,11 +78,11 @@ func (c *Config) describeTLS(t *TLS) string {
 
 // checksOthers reports whether a setting asks for a check of the other side's certificate.
 func (t *TLS) checksOthers() bool {
-	return t.verifies() || t.CRLFile != "" || len(t.AllowedCN)+len(t.AllowedHostname) > 0
+	return t.verifies() || t.ClientCertAuth || t.CRLFile != "" || len(t.AllowedCN)+len(t.AllowedHostname) > 0
 }
 
 // verifies reports whether the other side needs a certificate.
-func (t *TLS) verifies() bool { return t.ClientCertAuth || t.TrustedCAFile != "" }
+func (t *TLS) verifies() bool { return t.TrustedCAFile != "" }
 
 // Enabled reports whether the server side has a certificate.
 func (t *TLS) Enabled() bool { return t.CertFile != "" || t.Auto }
@@ -116,8 +116,11 @@ func (t *TLS) validate(prefix string) error {
 	case !t.checksOthers():
 	case t.Auto && t.CertFile == "":
 		return fmt.Errorf("--%sauto-tls cannot verify certificates: use --%scert-file and --%skey-file instead", prefix, prefix, prefix)
+	case t.ClientCertAuth && !t.verifies():
+		return fmt.Errorf("--%sclient-cert-auth needs --%[1]strusted-ca-file: give the CA that signs the certificates to accept. "+
+			"Otherwise anyone with a certificate from a public CA could connect", prefix)
 	case !t.verifies():
-		return fmt.Errorf("allowed names and revocation lists need --%strusted-ca-file or --%sclient-cert-auth", prefix, prefix)
+		return fmt.Errorf("allowed names and revocation lists need --%strusted-ca-file", prefix)
 	case t.CertFile == "" && t.ClientCertAuth:
 		return fmt.Errorf("--%sclient-cert-auth needs --%scert-file and --%skey-file", prefix, prefix, prefix)
 	}

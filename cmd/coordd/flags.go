@@ -87,7 +87,7 @@ func bindCluster(f *pflag.FlagSet, cfg *settings) {
 func bindSecurity(f *pflag.FlagSet, cfg *settings) {
 	f.StringVar(&cfg.SecretFile, "secret-file", "", "file from 'coordctl secret new', the same on every machine: both ports use TLS and admit no strangers, without certificates to make or renew. Changes need no restart")
 	f.BoolVar(&cfg.AllowPlain, "allow-plain", false, "with --secret-file, also serve without TLS, and strangers: only while an open cluster moves to the secret")
-	f.BoolVar(&cfg.AllowOpen, "allow-open", false, "with --join, start a new cluster without a secret or required certificates, although anyone on the network can then read and change all keys")
+	f.BoolVar(&cfg.AllowOpen, "allow-open", false, "start a new cluster on the network without a secret or required certificates, although anyone on the network can then read and change all keys")
 	f.Var((*appendList)(&cfg.ClientNames), "client-names", "with --secret-file, more DNS names and IP addresses by which clients reach this machine, such as those of a load balancer: its certificate names them, and they are not advertised")
 	bindTLS(f, &cfg.ClientTLS, "", "clients")
 	f.Var((*list)(&cfg.ClientTLS.AllowedHostname), "client-cert-allowed-hostname", "accept only client certificates for one of these host names")
@@ -104,7 +104,7 @@ func bindSecurity(f *pflag.FlagSet, cfg *settings) {
 	f.StringVar(&cfg.TLSMaxVersion, "tls-max-version", cfg.TLSMaxVersion, "TLS1.2 or TLS1.3 (default: the highest version)")
 	f.Var((*list)(&cfg.CipherSuites), "cipher-suites", "cipher suites for TLS1.2 (default: chosen by Go)")
 	f.Var((*list)(&cfg.CORS), "cors", "origins of other web pages than the console that may send requests; * means all")
-	f.Var((*list)(&cfg.HostWhitelist), "host-whitelist", "accepted host names in HTTP requests without TLS; * means any")
+	f.Var((*list)(&cfg.HostWhitelist), "host-whitelist", "accepted host names in HTTP requests without TLS; * means any, but browsers still need a name that is listed, advertised or in --cors")
 }
 
 // bindTLS binds the TLS flags that exist for clients and for members.
@@ -112,7 +112,7 @@ func bindTLS(f *pflag.FlagSet, t *coordd.TLS, prefix, who string) {
 	f.StringVar(&t.CertFile, prefix+"cert-file", "", "certificate that this member shows to "+who)
 	f.StringVar(&t.KeyFile, prefix+"key-file", "", "private key of --"+prefix+"cert-file")
 	f.StringVar(&t.TrustedCAFile, prefix+"trusted-ca-file", "", "CAs that sign the certificates of "+who)
-	f.BoolVar(&t.ClientCertAuth, prefix+"client-cert-auth", false, "require a valid certificate from "+who)
+	f.BoolVar(&t.ClientCertAuth, prefix+"client-cert-auth", false, "require a valid certificate from "+who+"; needs --"+prefix+"trusted-ca-file")
 	f.BoolVar(&t.Auto, prefix+"auto-tls", false, "create a self-signed certificate: it encrypts connections but does not prove who the member is")
 }
 

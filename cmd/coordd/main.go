@@ -87,10 +87,11 @@ listed address that is its own, or else the one from which it reaches the list.
 It waits for a late VPN or DNS, and follows when its address changes. Flags such
 as --listen-peer-urls override its choice.
 
-With --join, a machine needs a secret, certificates that both ports require, or
---allow-open to start a new cluster on the network, even from a backup. So does
+A machine needs a secret, certificates that both ports require, or --allow-open
+to start a new cluster on the network, even from a backup. With --join, so does
 a member that has so far run alone or on loopback. A machine that restarts in an
-open cluster, or joins one, only logs a warning.
+open cluster, or joins one, only logs a warning. So does one that is started
+under the name etcd, without --join.
 
 An observer with --observe copies from one of those URLs, if possible not from
 the leader. If none answers, it tries the members that its copy names. It opens
@@ -280,6 +281,7 @@ func (cfg *settings) read(flags *pflag.FlagSet) (unknown []string, err error) {
 		cfg.ListenPeerURLs = nil // others copy the store from an observer only if its operator wants that
 	}
 	cfg.noteEmptySecret(flags)
+	cfg.allowOpenAsEtcd(os.Args[0], flags)
 	if cfg.SecretFile != "" && !cfg.AllowPlain {
 		for _, urls := range defaultURLs(flags, &cfg.Config) {
 			*urls = withHTTPS(*urls)

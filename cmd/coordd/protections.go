@@ -1,7 +1,10 @@
 package main
 
 import (
+	"path/filepath"
 	"slices"
+
+	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/coordd"
 )
@@ -27,4 +30,13 @@ func certificateFlags(t *coordd.TLS, prefix string, more ...string) []string {
 		return nil
 	}
 	return append([]string{prefix + "cert-file", prefix + "trusted-ca-file", prefix + "client-cert-auth"}, more...)
+}
+
+// allowOpenAsEtcd lets a program that was started under the name etcd begin an open cluster, as etcd does. So the image can replace
+// etcd's without new settings. No settings of etcd have --join, so that keeps its guard.
+func (cfg *settings) allowOpenAsEtcd(program string, flags *pflag.FlagSet) {
+	replacesEtcd := filepath.Base(program) == "etcd" && len(cfg.Join) == 0
+	if replacesEtcd && !flags.Changed("allow-open") {
+		cfg.AllowOpen = true
+	}
 }

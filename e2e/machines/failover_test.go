@@ -29,7 +29,7 @@ ExecStart=/bin/sleep infinity
 ExecStopPost=/bin/sh -c 'date "+%%s%%N %H" > /srv/shared/stopped'
 `
 	memberUnit = `[Service]
-ExecStart=/usr/bin/coordd --name %%H --data-dir /var/lib/coordd --initial-cluster %s \
+ExecStart=/usr/bin/coordd --name %%H --data-dir /var/lib/coordd --allow-open --initial-cluster %s \
   --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://%s:2379 \
   --listen-peer-urls http://%[2]s:2380 --initial-advertise-peer-urls http://%[2]s:2380
 `

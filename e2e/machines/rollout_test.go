@@ -121,7 +121,7 @@ func (r *rollout) makeMember(spec *machines.Spec, clientURL, cluster string) {
 	}
 	peerURL := strings.TrimSuffix(clientURL, "79") + "80"
 	spec.Files["/etc/coordd/coordd.env"] = strings.Join([]string{
-		"COORDD_NAME=" + spec.Name, "COORDD_INITIAL_CLUSTER=" + cluster,
+		"COORDD_NAME=" + spec.Name, "COORDD_INITIAL_CLUSTER=" + cluster, "COORDD_ALLOW_OPEN=true",
 		"COORDD_LISTEN_CLIENT_URLS=" + clientURL, "COORDD_ADVERTISE_CLIENT_URLS=" + clientURL,
 		"COORDD_LISTEN_PEER_URLS=" + peerURL, "COORDD_INITIAL_ADVERTISE_PEER_URLS=" + peerURL,
 	}, "\n") + "\n"

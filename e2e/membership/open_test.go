@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -97,4 +98,35 @@ func TestJoinDoesNotOpenExistingData(t *testing.T) {
 
 	restored.ctl("snapshot", "restore", backup, "--data-dir", restored.DataDir)
 	restored.refuses("this machine does not start a new cluster with the data", "--join="+restored.host.Address)
+}
+
+func TestListenAddressDoesNotOpenANewCluster(t *testing.T) {
+	t.Parallel()
+	m := newOpenMachine(t, newNetwork(t), "alone")
+	everywhere := []string{"--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://127.0.0.1:2379"}
+
+	m.refuses("does not start a new cluster: anyone who reaches http://0.0.0.0:2379", everywhere...)
+	harness.StartReady(t, m.Member, append(everywhere, "--allow-open")...)
+	m.Stop()
+
+	harness.StartReady(t, m.Member, everywhere...)
+	harness.AwaitLog(t, m.Member, openWarning)
+}
+
+func TestNameEtcdStartsAnOpenCluster(t *testing.T) {
+	t.Parallel()
+	m := newOpenMachine(t, newNetwork(t), "alone")
+	program, err := filepath.Abs(m.Program)
+	testenv.Must(t, err)
+	m.Program = filepath.Join(t.TempDir(), "etcd")
+	testenv.Must(t, os.Symlink(program, m.Program))
+	everywhere := []string{"--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://127.0.0.1:2379"}
+
+	m.refuses("does not start a new cluster", append(everywhere, "--allow-open=false")...)
+	m.refuses("does not start a new cluster", "--join="+m.host.Address)
+	testenv.Must(t, m.Start("--cert-file=a.pem", "--key-file=a-key.pem", "--client-cert-auth"))
+	harness.ExpectExit(t, m.Member, "--client-cert-auth needs --trusted-ca-file")
+
+	harness.StartReady(t, m.Member, everywhere...)
+	harness.AwaitLog(t, m.Member, openWarning)
 }

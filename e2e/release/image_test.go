@@ -64,14 +64,15 @@ func testTemporaryFiles(t *testing.T, p podman) {
 
 // testNamesOfEtcd backs up and restores with commands and variables that were written for etcd's image.
 func testNamesOfEtcd(t *testing.T, p podman) {
-	p.start(t, "old", "--network=none", "--volume=etcd:/data", image, "/usr/local/bin/etcd", "--name", "old")
+	p.start(t, "old", "--network=none", "--volume=etcd:/data", image, "/usr/local/bin/etcd", "--name", "old",
+		"--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://127.0.0.1:2379")
 	await(t, p.with("exec", "old", "etcdctl", "put", "greeting", "hello")...)
 	p.run(t, "exec", "old", "etcdctl", "snapshot", "save", "backup.db")
 	p.run(t, "exec", "old", "etcdutl", "snapshot", "status", "backup.db")
 	p.run(t, "exec", "old", "etcdutl", "snapshot", "restore", "backup.db", "--data-dir", "restored")
 
-	p.start(t, "new", "--network=none", "--volume=etcd:/data", "--env=ETCD_DATA_DIR=/data/restored",
-		"--env=ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:4001", "--env=ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:4001",
+	p.start(t, "new", "--network=none", "--volume=etcd:/data", "--env=ETCD_DATA_DIR=/data/restored", "--env=COORDD_ALLOW_OPEN=true",
+		"--env=ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:4001", "--env=ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:4001",
 		"--env=ETCDCTL_ENDPOINTS=127.0.0.1:4001", image)
 	await(t, p.with("healthcheck", "run", "new")...)
 	contains(t, "the restored store", p.run(t, "exec", "new", "etcdctl", "get", "greeting"), "hello")

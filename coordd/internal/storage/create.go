@@ -60,6 +60,9 @@ func (s *Storage) bootstrap() error {
 		return err
 	}
 	if first == datadir.Beginning {
+		if s.FoundingRefusal != nil {
+			return s.FoundingRefusal
+		}
 		s.warnOfDataAside()
 	}
 	if len(cluster.Members) > 1 { // each of them derives the first state, so it must not depend on other settings

@@ -55,6 +55,7 @@ type Config struct {
 	Observe                             []string // peer URLs of an observer's sources; Open sets them for an observer with Join
 	MovedTo                             []string // peer URLs of --moved-to
 	RetentionSeconds                    uint32   // of a cluster that this machine starts alone; 0: off
+	FoundingRefusal                     error    // if set, Open returns it in place of beginning an empty cluster
 
 	TLS       peer.ClientTLS
 	HasSecret bool // so a machine with which TLS fails may be a member with another one
@@ -252,6 +253,13 @@ func (s *Storage) Self() peer.Self {
 // HasRun reports whether a member was ever ready: a ready member has published its client URLs.
 func (s *Storage) HasRun(id uint64) bool {
 	return len(member.ByID(s.Store.Members(), id).GetClientUrls()) > 0
+}
+
+// BeginsCluster reports whether the data are the first state of a cluster, empty or restored, of which no member was ever ready.
+// The log counts too, because after a crash the store may lack the client URLs.
+func (s *Storage) BeginsCluster() bool {
+	wasReady := func(m *coordpb.Member) bool { return len(m.GetClientUrls()) > 0 }
+	return s.Recovered.LastIndex() == datadir.Beginning.Index && !slices.ContainsFunc(s.Store.Members(), wasReady)
 }
 
 // ClusterHasRun reports whether the cluster has another state than the one that a new member would derive from its flags. That is

@@ -111,7 +111,8 @@ func Plan(spec Spec) (*Cluster, error) {
 	if spec.Plain || os.Getenv("E2E_PLAIN") != "" {
 		spec.ClientScheme, spec.PeerScheme = cmp.Or(spec.ClientScheme, "http"), cmp.Or(spec.PeerScheme, "http")
 	}
-	if spec.Join > 0 && spec.Host != nil && spec.PeerScheme == "http" {
+	isOpen := spec.Host != nil && spec.PeerScheme == "http"
+	if isOpen && filepath.Base(spec.Program) == "coordd" { // etcd lacks the flag
 		spec.Flags = append([]string{"--allow-open"}, spec.Flags...)
 	}
 	spec.NoUsers = spec.NoUsers || spec.ClientScheme != ""

@@ -3,7 +3,7 @@ addresses 10.0.0.{1,2}
 export COORDD_PEER_SKIP_CLIENT_SAN_VERIFICATION=true # on one machine, a member calls from the other's address
 example tls 'new() {'
 sign b-peer peer-ca -addext subjectAltName=IP:10.0.0.2
-coordd --name b --listen-client-urls http://10.0.0.2:2379 --advertise-client-urls http://10.0.0.2:2379 \
+coordd --name b --allow-open --listen-client-urls http://10.0.0.2:2379 --advertise-client-urls http://10.0.0.2:2379 \
 	--listen-peer-urls https://10.0.0.2:2380 --initial-advertise-peer-urls https://10.0.0.2:2380 \
 	--peer-cert-file b-peer.pem --peer-key-file b-peer-key.pem --peer-trusted-ca-file peer-ca.pem --peer-client-cert-auth \
 	--initial-cluster a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380

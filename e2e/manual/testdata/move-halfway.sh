@@ -2,8 +2,8 @@
 addresses 10.0.0.1 10.0.0.2
 C=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380
 export COORDCTL_ENDPOINTS=10.0.0.1:2379 LOCKSMITHCTL_ENDPOINT=https://10.0.0.1:2379
-member a 1
-member b 2
+member a 1 --allow-open
+member b 2 --allow-open
 await 'coordctl endpoint health --cluster'
 
 # The commands find the secret, keep TLS, and name the first step.

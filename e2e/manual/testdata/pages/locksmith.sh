@@ -5,7 +5,7 @@ example agent 'echo '
 
 # A route of an open coordd that accepts any JSON stands in for the chat server.
 addresses 10.0.1.1
-coordd --listen-client-urls http://10.0.1.1:8065 --advertise-client-urls http://10.0.1.1:8065 --listen-peer-urls http://10.0.1.1:8066
+coordd --allow-open --listen-client-urls http://10.0.1.1:8065 --advertise-client-urls http://10.0.1.1:8065 --listen-peer-urls http://10.0.1.1:8066
 await 'curl -f http://10.0.1.1:8065/health'
 text notifications 'notify:' https://alertmanager.example.com=http://10.0.1.1:8065 >/etc/locksmith/locksmithd.yaml.d/50-own.yaml
 (umask 077 && echo http://10.0.1.1:8065/v3/maintenance/status >/etc/locksmith/webhook)
