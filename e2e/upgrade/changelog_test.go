@@ -37,6 +37,11 @@ var changes = map[string]change{
 	"Every new cluster has a retention":              {test: "TestWhichNewClustersGetARetention"},
 	"A caller raises the limit of an idle semaphore": {test: "TestIdleSemaphoreTakesAHigherLimit"},
 	"Lists leave out idle semaphores":                {test: "TestObservePlaces"},
+
+	"No new cluster is open by accident":                        {test: "TestListenAddressDoesNotOpenANewCluster"},
+	"`locksmithctl serve` needs protection on the network":      {test: "TestServeNeedsProtectionOnTheNetwork"},
+	"`--client-cert-auth` needs a CA file":                      {test: "TestNameEtcdStartsAnOpenCluster"},
+	"Browsers need a known host name on every port without TLS": {test: "TestBrowserNeedsAKnownName"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
