@@ -270,8 +270,10 @@ type Observer struct {
 	KnowsMirroredLocks bool `protobuf:"varint,30,opt,name=knows_mirrored_locks,json=knowsMirroredLocks,proto3" json:"knows_mirrored_locks,omitempty"`
 	// knows_mirrored_elections is as in MemberState.
 	KnowsMirroredElections bool `protobuf:"varint,31,opt,name=knows_mirrored_elections,json=knowsMirroredElections,proto3" json:"knows_mirrored_elections,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// marks_undo is as in MemberState.
+	MarksUndo     bool `protobuf:"varint,32,opt,name=marks_undo,json=marksUndo,proto3" json:"marks_undo,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Observer) Reset() {
@@ -426,6 +428,13 @@ func (x *Observer) GetKnowsMirroredLocks() bool {
 func (x *Observer) GetKnowsMirroredElections() bool {
 	if x != nil {
 		return x.KnowsMirroredElections
+	}
+	return false
+}
+
+func (x *Observer) GetMarksUndo() bool {
+	if x != nil {
+		return x.MarksUndo
 	}
 	return false
 }
@@ -596,6 +605,8 @@ type MemberState struct {
 	KnowsMirroredLocks bool `protobuf:"varint,40,opt,name=knows_mirrored_locks,json=knowsMirroredLocks,proto3" json:"knows_mirrored_locks,omitempty"`
 	// knows_mirrored_elections says that the member can continue and end a candidacy that also waits for etcd's leader.
 	KnowsMirroredElections bool `protobuf:"varint,41,opt,name=knows_mirrored_elections,json=knowsMirroredElections,proto3" json:"knows_mirrored_elections,omitempty"`
+	// marks_undo says that the member marks the writes of Recovery.Restore in the log, so that the leader keeps their source.
+	MarksUndo bool `protobuf:"varint,42,opt,name=marks_undo,json=marksUndo,proto3" json:"marks_undo,omitempty"`
 	// certificate_expires_seconds is when the first certificate of the member's ports expires, since 1970. It is 0 without
 	// certificates of its own, and for earlier releases.
 	CertificateExpiresSeconds int64 `protobuf:"varint,24,opt,name=certificate_expires_seconds,json=certificateExpiresSeconds,proto3" json:"certificate_expires_seconds,omitempty"`
@@ -825,6 +836,13 @@ func (x *MemberState) GetKnowsMirroredLocks() bool {
 func (x *MemberState) GetKnowsMirroredElections() bool {
 	if x != nil {
 		return x.KnowsMirroredElections
+	}
+	return false
+}
+
+func (x *MemberState) GetMarksUndo() bool {
+	if x != nil {
+		return x.MarksUndo
 	}
 	return false
 }
@@ -3523,6 +3541,8 @@ type HistoryReach struct {
 	// busiest_prefix has the largest part of the history. It is empty unless seconds is less than an hour, the caller may read
 	// all keys, and such a prefix exists.
 	BusiestPrefix []byte `protobuf:"bytes,3,opt,name=busiest_prefix,json=busiestPrefix,proto3" json:"busiest_prefix,omitempty"`
+	// awaits_upgrade says that the leader compacts nothing early, only because a member or an observer runs an earlier release.
+	AwaitsUpgrade bool `protobuf:"varint,4,opt,name=awaits_upgrade,json=awaitsUpgrade,proto3" json:"awaits_upgrade,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3576,6 +3596,13 @@ func (x *HistoryReach) GetBusiestPrefix() []byte {
 		return x.BusiestPrefix
 	}
 	return nil
+}
+
+func (x *HistoryReach) GetAwaitsUpgrade() bool {
+	if x != nil {
+		return x.AwaitsUpgrade
+	}
+	return false
 }
 
 // AutoCompaction has the flags --auto-compaction-mode and --auto-compaction-retention of a member.
@@ -3741,7 +3768,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\basked_id\x18\x02 \x01(\x04R\aaskedId\x120\n" +
 	"\tobservers\x18\x03 \x03(\v2\x12.coord.v1.ObserverR\tobservers\x12-\n" +
 	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.VoterPolicyR\x06policy\x12%\n" +
-	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xc8\x04\n" +
+	"\x0eother_clusters\x18\x05 \x03(\tR\rotherClusters\"\xe7\x04\n" +
 	"\bObserver\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -3763,7 +3790,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\ractive_format\x18\x0f \x01(\rR\factiveFormat\x12\x1a\n" +
 	"\brevision\x18\x10 \x01(\x03R\brevision\x120\n" +
 	"\x14knows_mirrored_locks\x18\x1e \x01(\bR\x12knowsMirroredLocks\x128\n" +
-	"\x18knows_mirrored_elections\x18\x1f \x01(\bR\x16knowsMirroredElections\"\xf6\x01\n" +
+	"\x18knows_mirrored_elections\x18\x1f \x01(\bR\x16knowsMirroredElections\x12\x1d\n" +
+	"\n" +
+	"marks_undo\x18  \x01(\bR\tmarksUndo\"\xf6\x01\n" +
 	"\n" +
 	"MemberView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -3775,7 +3804,7 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\banswered\x18\x05 \x01(\bR\banswered\x12+\n" +
 	"\x05state\x18\x06 \x01(\v2\x15.coord.v1.MemberStateR\x05state\x12\x14\n" +
 	"\x05error\x18\a \x01(\tR\x05error\x12%\n" +
-	"\x0esecond_cluster\x18\b \x01(\bR\rsecondCluster\"\xbf\f\n" +
+	"\x0esecond_cluster\x18\b \x01(\bR\rsecondCluster\"\xde\f\n" +
 	"\vMemberState\x124\n" +
 	"\x06status\x18\x01 \x01(\v2\x1c.etcdserverpb.StatusResponseR\x06status\x121\n" +
 	"\x06alarms\x18\x02 \x03(\v2\x19.etcdserverpb.AlarmMemberR\x06alarms\x12\x1a\n" +
@@ -3802,7 +3831,9 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x04disk\x18\x16 \x01(\v2\x13.coord.v1.DiskStateR\x04disk\x12#\n" +
 	"\ractive_format\x18\x17 \x01(\rR\factiveFormat\x120\n" +
 	"\x14knows_mirrored_locks\x18( \x01(\bR\x12knowsMirroredLocks\x128\n" +
-	"\x18knows_mirrored_elections\x18) \x01(\bR\x16knowsMirroredElections\x12>\n" +
+	"\x18knows_mirrored_elections\x18) \x01(\bR\x16knowsMirroredElections\x12\x1d\n" +
+	"\n" +
+	"marks_undo\x18* \x01(\bR\tmarksUndo\x12>\n" +
 	"\x1bcertificate_expires_seconds\x18\x18 \x01(\x03R\x19certificateExpiresSeconds\x12*\n" +
 	"\x11limit_use_percent\x18\x19 \x01(\rR\x0flimitUsePercent\x12\x1d\n" +
 	"\n" +
@@ -4022,11 +4053,12 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x05reach\x18\a \x01(\v2\x16.coord.v1.HistoryReachR\x05reach\x1aT\n" +
 	"\fMembersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
-	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"\x8b\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"\xb2\x01\n" +
 	"\fHistoryReach\x12)\n" +
 	"\x10compact_revision\x18\x01 \x01(\x03R\x0fcompactRevision\x12\x1d\n" +
 	"\aseconds\x18\x02 \x01(\x03H\x00R\aseconds\x88\x01\x01\x12%\n" +
-	"\x0ebusiest_prefix\x18\x03 \x01(\fR\rbusiestPrefixB\n" +
+	"\x0ebusiest_prefix\x18\x03 \x01(\fR\rbusiestPrefix\x12%\n" +
+	"\x0eawaits_upgrade\x18\x04 \x01(\bR\rawaitsUpgradeB\n" +
 	"\n" +
 	"\b_seconds\"B\n" +
 	"\x0eAutoCompaction\x12\x12\n" +

@@ -18,6 +18,13 @@ func readReach(ctx context.Context, member Connection) *coordv1.HistoryReach {
 
 // DescribeReach says how far back the history goes, as the rest of a sentence that begins with "the history".
 func DescribeReach(reach *coordv1.HistoryReach) string {
+	if reach.GetAwaitsUpgrade() {
+		return describeLength(reach) + ", and is not compacted early until all members and observers are upgraded"
+	}
+	return describeLength(reach)
+}
+
+func describeLength(reach *coordv1.HistoryReach) string {
 	if reach.GetCompactRevision() == 0 {
 		return "is complete"
 	}

@@ -41,7 +41,7 @@ func judgeSpace(f *facts, found *findings) (State, string) {
 	if quota := statusOf(largest).GetDbSizeQuota(); quota > 0 {
 		summary += " of " + human.Size(quota)
 	}
-	if f.reach.GetCompactRevision() > 0 {
+	if f.reach.GetCompactRevision() > 0 || f.reach.GetAwaitsUpgrade() {
 		summary += "; the history " + DescribeReach(f.reach)
 	}
 	if view.isEtcd {

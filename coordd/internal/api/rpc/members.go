@@ -108,7 +108,7 @@ func (s *Server) MemberState() *coordv1.MemberState {
 		Status: s.MemberStatus(), Alarms: s.Store.Alarms(), LeaderChanges: s.Node.Status().LeaderChanges, Format: kvcore.Format,
 		HasRoom: s.Quota.HasRoom(), Stuck: s.stall.isStuck() || s.Node.DiskHangs(), ActiveFormat: s.Store.ActiveFormat(),
 		LimitUsePercent: uint32(min(math.Ceil(100*s.Quota.FullestLimit()), 100)), KnowsMirroredLocks: true, KnowsMirroredElections: true,
-		Reaches: s.reaches(),
+		MarksUndo: true, Reaches: s.reaches(),
 	}
 	state.HistoryBytes = new(s.Store.TotalUsage().History)
 	if s.Quota.Disks != nil {

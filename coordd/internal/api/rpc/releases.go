@@ -16,6 +16,7 @@ const maxReleasesInterval = time.Minute
 // releases is what the other members and observers have last reported about their releases.
 type releases struct {
 	lackLocks, lackElections []uint64 // IDs of those that do not know mirrored locks, or mirrored elections
+	lackUndoMarks            []uint64 // IDs of those that do not mark the writes of an undo
 	hasSilent                bool     // a member has not answered
 }
 
@@ -27,6 +28,12 @@ func (s *Server) AllKnowMirroredLocks() bool { return len(s.knownReleases().lack
 // AllKnowMirroredElections reports whether a client's candidacy should take a key in etcd's layout. Release 05156552
 // would tell a candidate that still waits for etcd's leader that it leads. It is a hint, like AllKnowMirroredLocks.
 func (s *Server) AllKnowMirroredElections() bool { return len(s.knownReleases().lackElections) == 0 }
+
+// AllMarkUndo reports whether the leader can tell an undo from other writes, whichever member or observer serves it. The
+// answer permits a compaction, so it is no older than that of Members, and may take as long.
+func (s *Server) AllMarkUndo() bool {
+	return len(lacking(s.Members(), s.knownReleases().lackUndoMarks, features.GetMarksUndo)) == 0
+}
 
 func (s *Server) knownReleases() *releases {
 	if s.releases.Load() == nil {
@@ -41,6 +48,7 @@ func (s *Server) askReleases() *releases {
 	return &releases{
 		lackLocks:     lacking(now, before.lackLocks, features.GetKnowsMirroredLocks),
 		lackElections: lacking(now, before.lackElections, features.GetKnowsMirroredElections),
+		lackUndoMarks: lacking(now, before.lackUndoMarks, features.GetMarksUndo),
 		hasSilent:     slices.ContainsFunc(now.GetMembers(), func(m *coordv1.MemberView) bool { return !m.GetAnswered() }),
 	}
 }
@@ -49,6 +57,7 @@ func (s *Server) askReleases() *releases {
 type features interface {
 	GetKnowsMirroredLocks() bool
 	GetKnowsMirroredElections() bool
+	GetMarksUndo() bool
 }
 
 // lacking returns the IDs of those that do not know a feature. The last answer of a silent member counts. A member that
@@ -82,7 +91,7 @@ func (s *Server) LearnReleases(ctx context.Context) {
 
 		interval := maxReleasesInterval
 		switch {
-		case len(known.lackElections) > 0: // a release that knows those also knows mirrored locks
+		case len(known.lackUndoMarks) > 0: // a release with that feature has the others too
 			interval = ViewInterval // locks and elections should not stay at risk after the last upgrade
 		case known.hasSilent:
 			interval, backoff = backoff, min(2*backoff, maxReleasesInterval)

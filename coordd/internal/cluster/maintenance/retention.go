@@ -38,11 +38,13 @@ type Retention struct {
 	Members func() *coordv1.ObserveMembersResponse
 	// Paused returns why the retention must not compact, or "".
 	Paused func() string
+	// AllMarkUndo reports whether every undo is marked in the log. Otherwise an early compaction could remove the source of one.
+	AllMarkUndo func() bool
 
 	// Run owns these.
 	size     historySize
 	tried    time.Time                          // the last attempt to compact
-	withheld time.Time                          // the last attempt that flags have cut short
+	withheld time.Time                          // the last early compaction that flags or an earlier release have cut short
 	paused   string                             // the last answer of Paused
 	flags    map[uint64]*coordv1.AutoCompaction // the last that each member has reported
 }
@@ -100,6 +102,9 @@ func (r *Retention) compact(ctx context.Context, expired, excess int64) {
 	kept := r.keptByFlags()
 	if kept < excess {
 		r.withheld = r.Now()
+	}
+	if excess > 0 && !r.AllMarkUndo() {
+		r.withheld, excess = r.Now(), 0
 	}
 
 	// This member may not know the newest retention: it may lag, or be deposed.

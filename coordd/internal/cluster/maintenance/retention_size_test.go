@@ -36,6 +36,7 @@ func newSizedStore(t *testing.T, n *fakeNode, quotaBytes int64) *sizedStore {
 	return &sizedStore{n, t, &Retention{
 		Member: n.member(), QuotaBytes: quotaBytes,
 		Members: func() *coordv1.ObserveMembersResponse { return nil }, Paused: func() string { return "" },
+		AllMarkUndo: func() bool { return true },
 	}}
 }
 
@@ -168,6 +169,7 @@ func TestHistoryThatIsKeptInAFullStore(t *testing.T) {
 		"a retention of 25 hours": {prepare: func(s *sizedStore) { setRetention(s.t, s.fakeNode, 25*time.Hour) }, run: overflow},
 		"no retention":            {prepare: func(s *sizedStore) { setRetention(s.t, s.fakeNode, 0) }, run: overflow},
 		"flags of a member":       {prepare: func(s *sizedStore) { s.setFlags("1") }, run: overflow},
+		"an earlier release":      {prepare: func(s *sizedStore) { s.retention.AllMarkUndo = func() bool { return false } }, run: overflow},
 		"paused":                  {prepare: func(s *sizedStore) { s.retention.Paused = func() string { return "an alarm" } }, run: overflow},
 		"a leader that lags behind a longer retention": {
 			prepare: func(s *sizedStore) {

@@ -44,7 +44,10 @@ func (r *Replica) maintenanceTasks() []func(context.Context) {
 		func(ctx context.Context) { self.Repeat(ctx, time.Second, r.checkFiles) },
 		func(ctx context.Context) { r.Quota.Disks.Run(ctx, r.services.Heard) },
 	}
-	retention := &maintenance.Retention{Member: self, QuotaBytes: r.Quota.AsMember(), Members: r.services.Members, Paused: r.services.WhyRetentionPaused}
+	retention := &maintenance.Retention{
+		Member: self, QuotaBytes: r.Quota.AsMember(),
+		Members: r.services.Members, Paused: r.services.WhyRetentionPaused, AllMarkUndo: r.services.AllMarkUndo,
+	}
 	all = append(all, retention.Run,
 		func(ctx context.Context) { r.Quota.MakeRoom(ctx, r.defragment) },
 		func(ctx context.Context) { self.DisarmNoSpace(ctx, r.services.Members) })

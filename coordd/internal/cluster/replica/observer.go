@@ -49,7 +49,7 @@ func (r *Replica) describe(source string) []*coordv1.Observer {
 		Id: r.MemberID, Name: r.Name, ClientUrls: r.ClientURLs, Source: source, AppliedIndex: r.Node.Status().Applied,
 		MayVote: r.mayVote(), PeerUrls: r.PeerURLs, Zone: r.Zone, Format: kvcore.Format, Secret: r.Secret(), Version: r.Version,
 		QuotaBytes: r.Quota.AsMember(), Disk: r.disk.State(), ActiveFormat: r.Store.ActiveFormat(), Revision: r.Store.Revision(),
-		KnowsMirroredLocks: true, KnowsMirroredElections: true,
+		KnowsMirroredLocks: true, KnowsMirroredElections: true, MarksUndo: true,
 	}}, r.Observers.List()...)
 }
 

@@ -1,0 +1,58 @@
+//go:build long
+
+package upgrade
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/e2e/internal/cluster"
+	"github.com/coordd/coordd/e2e/internal/harness"
+)
+
+// TestFullStoreHealsAfterTheLastUpgrade fills a store through an undo that the last release serves, and so does not mark.
+// Its source must stay while a member or an observer of that release runs.
+func TestFullStoreHealsAfterTheLastUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, last := range []string{"member", "observer"} {
+		t.Run(last, func(t *testing.T) {
+			t.Parallel()
+			quota := []string{"--quota-backend-bytes", "32MiB"}
+			c := harness.StartSpec(t, cluster.Spec{Size: 3, Join: 3, Plain: true, Flags: quota})
+			leader, followers := harness.SplitLeader(t, c)
+			old := followers[0]
+			if last == "observer" {
+				old = harness.StartObserver(t, c, quota...)
+			}
+			harness.RestartWith(t, old, harness.Released)
+
+			const keys = 600 // about 60 % of the quota
+			client := harness.NewClient(t, leader.ClientURL)
+			var source int64
+			for i := range keys {
+				source = harness.Put(t, client, "/data/"+strconv.Itoa(i), strings.Repeat("v", 32_000))
+			}
+			harness.MustRun(t, harness.Coordctl, "--endpoints", leader.ClientURL, "del", "--prefix", "/data/")
+			undo := []string{"--endpoints", old.ClientURL, "--command-timeout", "1m", "undo", "/data/", "--prefix", "--rev", strconv.FormatInt(source, 10)}
+			harness.MustExitWith(t, 1, undo, "database space exceeded")
+
+			time.Sleep(3 * time.Second) // the leader decides several times
+			harness.WantKeys(t, client, "/data/", keys, clientv3.WithRev(source))
+			if text := harness.MustRun(t, harness.Coordctl, "--endpoints", leader.ClientURL, "retention"); !strings.Contains(text, "are upgraded") {
+				t.Errorf("coordctl retention does not say what the leader waits for:\n%s", text)
+			}
+
+			// The leader looks again after a minute. Its successor does so immediately.
+			harness.Upgrade(t, old)
+			harness.Upgrade(t, leader)
+			harness.Await(t, "the store stays full", func() bool {
+				_, err := client.Put(harness.Context(t), "other", "")
+				return err == nil
+			})
+		})
+	}
+}
