@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/proto/coordpb"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // Limits of one call of Restore.
@@ -99,7 +100,7 @@ func sameState(a, b *mvccpb.KeyValue) bool {
 // plan returns what to do with a key that differs: its outcome, and its transaction unless it is skipped.
 func (p keyPair) plan() (coordv1.RestoreOutcome, *pb.TxnRequest) {
 	switch {
-	case isCoordination(p.wanted), isCoordination(p.base):
+	case reserved.IsCoordination(p.wanted.GetKey(), p.wanted.GetValue()), reserved.IsCoordination(p.base.GetKey(), p.base.GetValue()):
 		return coordv1.RestoreOutcome_RESTORE_OUTCOME_COORDINATION, nil
 	case p.wanted.GetLease() != 0 || p.base.GetLease() != 0:
 		return coordv1.RestoreOutcome_RESTORE_OUTCOME_LEASED, nil
