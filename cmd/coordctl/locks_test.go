@@ -161,9 +161,9 @@ func TestOneNameOneLock(t *testing.T) {
 	}
 }
 
-// TestLockOfOneLayoutWarns uses a role of an earlier release, which permits the keys of only one layout. Only a
-// holder without coordd's own layout is warned.
-func TestLockOfOneLayoutWarns(t *testing.T) {
+// TestLockOfOneLayout uses roles that permit the keys of only one layout. A user without coordd's own layout must ask for
+// the other one, and is warned.
+func TestLockOfOneLayout(t *testing.T) {
 	t.Parallel()
 	x, c := runner(t, coorddtest.Start(t))
 	for _, err := range []error{
@@ -184,7 +184,7 @@ func TestLockOfOneLayoutWarns(t *testing.T) {
 		args []string
 		warn string
 	}{
-		{[]string{"--user", "etcds:pw", "lock", "n", "--", "true"}, "coordctl run"},
+		{[]string{"--user", "etcds:pw", "lock", "n", "--etcd-layout", "--", "true"}, "coordctl run"},
 		{[]string{"--user", "recipes:pw", "run", "--lock", "n", "--", "true"}, ""},
 		{[]string{"--user", "recipes:pw", "lock", "n", "--", "true"}, ""},
 		{[]string{"--user", "root:pw", "run", "--lock", "n", "--", "true"}, ""},
@@ -192,6 +192,13 @@ func TestLockOfOneLayoutWarns(t *testing.T) {
 		b := x.start(t, append([]string{"--dial-timeout=1m"}, c.args...)...)
 		if code := b.end(t); code != 0 || strings.Contains(b.stderr.String(), "does not exclude "+c.warn) != (c.warn != "") {
 			t.Errorf("%q: exit code %d, want 0 and the right warning: %s", c.args, code, b.stderr.String())
+		}
+	}
+
+	for _, args := range [][]string{{"lock", "n"}, {"lock", "n", "--", "true"}, {"elect", "n", "me"}} {
+		b := x.start(t, append([]string{"--dial-timeout=1m", "--user", "etcds:pw"}, args...)...)
+		if code := b.end(t); code != 1 || !strings.Contains(b.stderr.String(), "credentials grant etcds --lock-prefix n/") {
+			t.Errorf("%q: exit code %d, want 1 and the missing grant: %s", args, code, b.stderr.String())
 		}
 	}
 }

@@ -82,7 +82,8 @@ var lockDoors = []door{
 	{inPython, "shared", bothOrOurs},
 	{inNode, "lock", bothOrOurs},
 	{inNode, "shared", bothOrOurs},
-	{coordctl, "lock NAME --ttl 600", anyLayout},
+	{coordctl, "lock NAME --ttl 600", bothOrOurs},
+	{coordctl, "lock NAME --ttl 600 --etcd-layout", bothOrEtcds},
 	{coordctl, "lock NAME --ttl 600 --etcd-layout=false", bothOrOurs},
 	{coordctl, "run --lock NAME --ttl 600 WORK", bothOrOurs},
 	{coordctl, "run --lock NAME --ttl 600 --etcd-layout WORK", bothOrEtcds},
@@ -106,7 +107,8 @@ var electionDoors = []door{
 	{inGo, "lead", bothOrOurs},
 	{inPython, "lead", bothOrOurs},
 	{inNode, "lead", bothOrOurs},
-	{coordctl, "elect NAME VALUE", anyLayout},
+	{coordctl, "elect NAME VALUE", bothOrOurs},
+	{coordctl, "elect NAME VALUE --etcd-layout", bothOrEtcds},
 	{coordctl, "elect NAME VALUE --etcd-layout=false", onlyOurs},
 	{released, "elect NAME VALUE", anyLayout},
 	{released, "elect NAME VALUE --etcd-layout=false", onlyOurs},
@@ -120,7 +122,7 @@ var (
 		{inGo, "mutex", bothOrOurs},
 		{inPython, "lock", bothOrOurs},
 		{inNode, "lock", bothOrOurs},
-		{coordctl, "lock NAME --ttl 600", anyLayout},
+		{coordctl, "lock NAME --ttl 600", bothOrOurs},
 		{coordctl, "run --lock NAME --ttl 600 WORK", bothOrOurs},
 		{etcdInGo, "etcd-mutex", onlyEtcds},
 		{etcdctl, "lock NAME --ttl 600", onlyEtcds},
@@ -130,7 +132,7 @@ var (
 		{inGo, "campaign", bothOrOurs},
 		{inPython, "lead", bothOrOurs},
 		{inNode, "lead", bothOrOurs},
-		{coordctl, "elect NAME VALUE", anyLayout},
+		{coordctl, "elect NAME VALUE", bothOrOurs},
 		{etcdInGo, "etcd-campaign", onlyEtcds},
 		{etcdctl, "elect NAME VALUE", onlyEtcds},
 	}
@@ -226,7 +228,7 @@ func applicationPairs(firsts, seconds []door) (all []pair) {
 // rivals returns the pairs that must exclude each other, and have a current door.
 //
 // Callers that share no layout can both hold a name. One of those has etcd's layout alone: it is etcdctl,
-// or a user from an earlier release, whom coordctl warns.
+// or a user from an earlier release who gives --etcd-layout.
 func rivals(firsts, seconds []caller) (all []pair) {
 	for _, first := range firsts {
 		for _, second := range seconds {

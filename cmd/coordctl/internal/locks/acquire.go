@@ -70,7 +70,7 @@ func (o *runOptions) awaitRenewal(ctx context.Context, hold *recipes.Hold) error
 // take acquires the semaphore's slots, or the lock.
 func (o *runOptions) take(r request) (*recipes.Hold, error) {
 	if o.weight == 0 {
-		return acquireInPermittedLayout(r.Request, o.lock, o.etcdLayout, func(layout recipes.Layout) (*recipes.Hold, error) { return o.takeLock(r, layout) })
+		return acquireInPermittedLayout(r.Request, o.lock, func(layout recipes.Layout) (*recipes.Hold, error) { return o.takeLock(r, layout) })
 	}
 	semaphore := recipes.NewSemaphore(r.owner, o.lock, &recipes.SemaphoreOptions{Reason: o.reason, Limit: o.limit})
 	if o.timeout == 0 {

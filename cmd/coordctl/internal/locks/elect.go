@@ -34,6 +34,7 @@ off exits with 1 just before another one can lead. It stops no other process.
 
 coordctl and the Go, Python and Node libraries elect one leader for each name. etcdctl and etcd's client library have
 their own election. coordctl and coordd's libraries win that one too, if the user may write the keys below NAME/.
+A user who may write only those keys must give --etcd-layout, and then takes part only in etcd's election.
 
 coordctl locks ask NAME --kind election asks the leader to resign. It prints the request, and resigns if it has --yield.`,
 		Example: `  coordctl elect scheduler 10.0.0.7:9000
@@ -42,7 +43,7 @@ coordctl locks ask NAME --kind election asks the leader to resign. It prints the
 		LongRunning: true,
 		Formats:     output.AllFormats,
 		ListedBy:    "coordctl locks --kind election",
-		Needs:       needsName,
+		Needs:       needsNameOrEtcdLayout,
 		Args:        cli.Between(1, 2, "the name of an election, and may have a proposal").Naming(heldAs("election")),
 		Check:       func(cli.Request) error { return checkTTL(*ttlSeconds) },
 		Run: func(r cli.Request) error {
@@ -65,7 +66,7 @@ func lead(r request, ttlSeconds int64, etcdLayout, yield bool) error {
 	defer r.UntilInterrupted()()
 	var leadership *recipes.Leadership
 	campaign := func(r request) (err error) {
-		leadership, err = acquireInPermittedLayout(r.Request, r.Args[0], etcdLayout, func(layout recipes.Layout) (*recipes.Leadership, error) {
+		leadership, err = acquireInPermittedLayout(r.Request, r.Args[0], func(layout recipes.Layout) (*recipes.Leadership, error) {
 			return recipes.NewElection(r.owner, r.Args[0], electionOptions(layout, etcdLayout)).Campaign(r.Ctx, r.Args[1])
 		})
 		return err
@@ -90,9 +91,14 @@ func electionOptions(layout recipes.Layout, etcdLayout bool) *recipes.ElectionOp
 
 // listenToElection prints each new leader, of the layouts that the user may read.
 func listenToElection(r cli.Request, etcdLayout bool) error {
+	fallbacks := []recipes.Layout{fallbackLayout(r)}
+	if !r.Changed("etcd-layout") { // a listener holds nothing, so either layout will do
+		fallbacks = append(fallbacks, recipes.LayoutEtcd)
+	}
+
 	_, err := recipes.InPermittedLayout(func(layout recipes.Layout) (struct{}, error) {
 		return struct{}{}, observeLeaders(r, electionOptions(layout, etcdLayout))
-	}, fallbackLayouts(r, etcdLayout)...)
+	}, fallbacks...)
 	return err
 }
 

@@ -5,20 +5,22 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// fallbackLayouts returns the layouts for a user who may not use both. etcdLayout is the value of --etcd-layout. A user
-// who gives that flag gets no other layout.
-func fallbackLayouts(r cli.Request, etcdLayout bool) []recipes.Layout {
-	switch {
-	case !etcdLayout:
-		return []recipes.Layout{recipes.LayoutOwn}
-	case r.Changed("etcd-layout"):
-		return []recipes.Layout{recipes.LayoutEtcd}
+// asksForEtcdLayout reports whether the user has given --etcd-layout. For lock and elect, true is also the default.
+func asksForEtcdLayout(r cli.Request) bool {
+	return r.Changed("etcd-layout") && r.Cmd.Flag("etcd-layout").Value.String() == "true"
+}
+
+// fallbackLayout returns the layout for a user who may not use both. etcd's alone does not exclude coordctl run and
+// coordd's libraries, so only a user who asks for it gets it.
+func fallbackLayout(r cli.Request) recipes.Layout {
+	if asksForEtcdLayout(r) {
+		return recipes.LayoutEtcd
 	}
-	return []recipes.Layout{recipes.LayoutOwn, recipes.LayoutEtcd}
+	return recipes.LayoutOwn
 }
 
 // acquireInPermittedLayout acquires a lock or a leadership. It warns if that excludes only the holders in etcd's layout.
-func acquireInPermittedLayout[T any](r cli.Request, name string, etcdLayout bool, acquire func(recipes.Layout) (T, error)) (T, error) {
+func acquireInPermittedLayout[T any](r cli.Request, name string, acquire func(recipes.Layout) (T, error)) (T, error) {
 	return recipes.InPermittedLayout(func(layout recipes.Layout) (T, error) {
 		held, err := acquire(layout)
 		if err == nil && layout == recipes.LayoutEtcd {
@@ -26,5 +28,5 @@ func acquireInPermittedLayout[T any](r cli.Request, name string, etcdLayout bool
 				name, cli.LockGrantAdvice(r.Username, name))
 		}
 		return held, err
-	}, fallbackLayouts(r, etcdLayout)...)
+	}, fallbackLayout(r))
 }

@@ -22,7 +22,8 @@ func lockCommand(f *pflag.FlagSet) cli.Command {
 		Short: "Hold a lock while a command runs, or until interrupted",
 		Long: `Hold a lock while a command runs, or until interrupted. coordctl run and coordd's libraries use the same locks. So do
 etcdctl lock and etcd's library, if the user may write the keys below NAME/. coordctl waits for the lock through outages of
-the cluster. Without a command, it prints the key of the lock when it holds it.
+the cluster. Without a command, it prints the key of the lock when it holds it. A user who may write only the keys below
+NAME/ must give --etcd-layout, and then excludes only those who have a key there.
 
 The command gets these variables. Its exit code is coordctl's, or 128 and the number of the signal that ended it.
 
@@ -43,7 +44,7 @@ file has data for it. Use coordctl run for such input, and for fencing tokens.`,
 		LongRunning: true,
 		Formats:     output.AllFormats,
 		ListedBy:    "coordctl locks",
-		Needs:       needsName,
+		Needs:       needsNameOrEtcdLayout,
 		Args:        cli.AtLeast(1, "the name of a lock, and may have a command").Naming(heldAs("lock")),
 		Run: func(r cli.Request) error {
 			if err := r.CheckFormat(output.PlainFormats); err != nil && !o.etcdLayout {

@@ -11,6 +11,15 @@ import (
 // needsName is for a command whose first argument names a lock or another recipe.
 func needsName(r cli.Request) string { return lockAdvice(r, r.Arg(0)) }
 
+// needsNameOrEtcdLayout is for lock and elect, which people may run with a role that was made for etcdctl.
+func needsNameOrEtcdLayout(r cli.Request) string {
+	if r.Changed("etcd-layout") {
+		return needsName(r)
+	}
+	return needsName(r) + "; a user who may write the keys below " + r.Arg(0) + "/ can add --etcd-layout instead, " +
+		"but that may not exclude coordctl run and coordd's libraries"
+}
+
 func needsSemaphore(r cli.Request) string { return semaphoreAdvice(r, r.Arg(0)) }
 
 // needsViewer is for a command that shows holders.
@@ -55,7 +64,7 @@ func (a *action) needs(r cli.Request) string {
 }
 
 func lockAdvice(r cli.Request, name string) string {
-	if r.Changed("etcd-layout") && r.Cmd.Flag("etcd-layout").Value.String() == "true" {
+	if asksForEtcdLayout(r) {
 		return cli.EtcdLayoutGrantAdvice(r.CallerName(), name)
 	}
 	return cli.LockGrantAdvice(r.CallerName(), name)
