@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testenv.SetParallel(2 * runtime.GOMAXPROCS(0))
-	testscript.Main(m, map[string]func(){"coordctl": main, "process-tree": processTree})
+	testscript.Main(m, map[string]func(){"coordctl": main, "etcdctl": main, "process-tree": processTree})
 }
 
 // suites are the scripts and the servers that they run against.

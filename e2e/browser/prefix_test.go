@@ -57,15 +57,52 @@ func TestDeletePrefix(t *testing.T) {
 	p.press("Delete these keys…")
 	p.sees("there is nothing to delete")
 
-	// Reserved keys are deleted as by coordctl del --prefix. The page finds that out even without the answer.
+	// The key of a lock needs a confirmation of its own. The page finds the deletion even without the answer.
 	p.visit("#/keys//")
 	eval[any](p, loseAnswers)
 	p.press("Delete these keys…")
 	p.sees("This deletes every key in the store.")
+	p.sees("such as /coordd/locks/a/1")
+	p.inspect("delete-coordination")
 	p.deleteCounted("4")
+	p.sees("Type force to delete the keys of locks, jobs or reboots too.")
+	if got := contents(t, store, "/"); !maps.Equal(got, neighbours) {
+		t.Errorf("before the second confirmation, the store has %q", got)
+	}
+	p.fill("force", "force")
+	p.press("Delete")
 	p.sees("Deleted 4 keys.")
 	if got := contents(t, store, "/"); len(got) != 0 {
 		t.Errorf("the store still has %q", got)
+	}
+}
+
+// TestDeletePrefixFindsCoordination puts keys of several shapes behind more keys than one request returns.
+func TestDeletePrefixFindsCoordination(t *testing.T) {
+	c := start(t, 1)
+	store := connect(t, c)
+	for first := 0; first < 10_000; first += 100 {
+		putMany(t, store, "/team/a/", first, 100)
+	}
+
+	for _, last := range []struct {
+		key, value     string
+		isCoordination bool
+	}{
+		{"/team/coordd/locks/a/1", "", true},
+		{"/team/coordd/settings", "", false},
+		{"/team/reboots/slots/holders/web/a", "{}", true},
+		{"/team/nightly/ran", "2026-01-02T03:04:05Z", true},
+		{"/team/nightly/ran", "yes", false},
+	} {
+		put(t, store, last.key, last.value)
+		p := open(t, c.Members[0].ClientURL, "#/keys//team/")
+		p.press("Delete these keys…")
+		p.sees("Delete 10,001 keys")
+		if asks := eval[bool](p, `Boolean(document.querySelector("[name=force]"))`); asks != last.isCoordination {
+			t.Errorf("with %s = %q, the page asks separately: %t", last.key, last.value, asks)
+		}
+		deleteKey(t, store, last.key)
 	}
 }
 

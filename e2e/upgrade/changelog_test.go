@@ -38,6 +38,10 @@ var changes = map[string]change{
 	"A caller raises the limit of an idle semaphore": {test: "TestIdleSemaphoreTakesAHigherLimit"},
 	"Lists leave out idle semaphores":                {test: "TestObservePlaces"},
 
+	"`coordctl del` keeps the keys of locks, jobs and reboots":    {test: "TestLockTakenAfterTheSearchIsKept"},
+	"`coordctl del` needs `--range` for a range end":              {test: "TestScripts"},
+	"`coordctl lock` and `elect` do not fall back to etcd's keys": {test: "TestLockOfOneLayout"},
+
 	"No new cluster is open by accident":                        {test: "TestListenAddressDoesNotOpenANewCluster"},
 	"`locksmithctl serve` needs protection on the network":      {test: "TestServeNeedsProtectionOnTheNetwork"},
 	"`--client-cert-auth` needs a CA file":                      {test: "TestNameEtcdStartsAnOpenCluster"},

@@ -46,8 +46,9 @@ Quote words with spaces: "…" with escapes as in Go, or '…' without escapes.`
   get greeting
 
   END`,
-		Needs: cli.NeedsKeysOf("the command"),
-		Args:  cli.Between(0, 0, "no arguments: the transaction comes from standard input"),
+		Formats: output.MessageFormats,
+		Needs:   cli.NeedsKeysOf("the command"),
+		Args:    cli.Between(0, 0, "no arguments: the transaction comes from standard input"),
 		Check: func(r cli.Request) error {
 			prompt := io.Discard
 			if *interactive {
@@ -56,13 +57,13 @@ Quote words with spaces: "…" with escapes as in Go, or '…' without escapes.`
 			script.in = bufio.NewReader(input.Limit(r.Cmd.InOrStdin(), escapeBytes*r.MaxRequestBytes()))
 			return script.read(prompt)
 		},
-		Ask: func(r cli.Request) (output.Result, error) {
+		Run: script.guard.afterSearch(func(r cli.Request) (output.Result, error) {
 			resp, err := freshness.AskLocalIf(r, script.isSerializable(), func() (*pb.TxnResponse, error) {
-				resp, err := r.Txn(r.Ctx).If(script.compares...).Then(script.success...).Else(script.failure...).Commit()
-				return (*pb.TxnResponse)(resp), err
+				resp, err := script.guard.commit(r, clientv3.OpTxn(script.compares, script.success, script.failure))
+				return (*pb.TxnResponse)(resp.Txn()), err
 			})
 			return txnResult(resp), err
-		},
+		}),
 	}
 }
 
@@ -105,6 +106,7 @@ type txnScript struct {
 	compares []clientv3.Cmp
 	success  []clientv3.Op
 	failure  []clientv3.Op
+	guard    deleteGuard // for both branches
 }
 
 // isSerializable reports whether a member may answer the transaction from its own state: it has no operation but
@@ -118,11 +120,11 @@ func (s *txnScript) read(prompt io.Writer) (err error) {
 	fmt.Fprintln(prompt, "compares:")
 	if s.compares, err = readBlock(s, parseCompare, "malformed comparison"); err == nil {
 		fmt.Fprintln(prompt, "success requests (get, put, del):")
-		s.success, err = readBlock(s, parseOp, "invalid txn request")
+		s.success, err = readBlock(s, s.parseOp, "invalid txn request")
 	}
 	if err == nil {
 		fmt.Fprintln(prompt, "failure requests (get, put, del):")
-		s.failure, err = readBlock(s, parseOp, "invalid txn request")
+		s.failure, err = readBlock(s, s.parseOp, "invalid txn request")
 	}
 	if _, coded := exit.ExplicitCode(err); coded || errors.Is(err, input.ErrTooLarge) {
 		return err // these have the same exit code as for a single operation
@@ -210,7 +212,7 @@ func compare(target, key, operator, value string) (clientv3.Cmp, error) {
 // opParser returns the operation that the arguments and the parsed flags of get, put or del describe.
 type opParser = func(args []string) (clientv3.Op, error)
 
-func parseOp(line string) (op clientv3.Op, err error) {
+func (s *txnScript) parseOp(line string) (op clientv3.Op, err error) {
 	words, err := SplitWords(line)
 	if err != nil {
 		return op, err
@@ -223,7 +225,7 @@ func parseOp(line string) (op clientv3.Op, err error) {
 	case "put":
 		parse = putOp(f, func() (string, error) { return "", errors.New("there is none") })
 	case "del":
-		parse = delOp(f)
+		parse = delOp(f, &s.guard)
 	default:
 		return op, fmt.Errorf("unknown operation %q; use get, put or del", words[0])
 	}

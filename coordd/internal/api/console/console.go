@@ -16,6 +16,7 @@ import (
 	"compress/gzip"
 	"crypto/sha256"
 	"embed"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"path"
@@ -120,6 +121,7 @@ func load() map[string]*file {
 
 // reservedModule returns the reserved keys and the built-in roles that the page names, as a JavaScript module.
 func reservedModule() []byte {
-	return fmt.Appendf(nil, "export const rebootKeys = %q, rolloutKeys = %q, operatorRole = %q, viewerRole = %q;\n",
-		reserved.Locksmith+"/", reserved.Locksmith+reserved.Rollouts, reserved.RoleOperator, reserved.RoleLockViewer)
+	shapes, _ := json.Marshal(reserved.CoordinationShapes()) // strings never fail
+	return fmt.Appendf(nil, "export const rebootKeys = %q, rolloutKeys = %q, operatorRole = %q, viewerRole = %q, coordinationShapes = %s;\n",
+		reserved.Locksmith+"/", reserved.Locksmith+reserved.Rollouts, reserved.RoleOperator, reserved.RoleLockViewer, shapes)
 }

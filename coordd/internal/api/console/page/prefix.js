@@ -4,15 +4,22 @@ import {name} from "./bytes.js";
 import {ask, say} from "./dialog.js";
 import {el} from "./dom.js";
 import {count, many} from "./format.js";
-import {range, removingAll, within} from "./store.js";
+// @ts-expect-error: the member generates this module
+import {coordinationShapes} from "./reserved.js";
+import {get, range, removingAll, within} from "./store.js";
 
 const listedKeys = 100;
+const searchedKeys = 10_000; // in one request
+const forceWord = "force";
+
+/** @type {{key: RegExp, value: RegExp}[]} */
+const shapes = coordinationShapes.map(({key, value}) => ({key: new RegExp(key), value: new RegExp(value)}));
 
 let isBusy = false; // a second click can come before the dialog covers the button
 
 /**
- * The keys with a prefix at one revision. keys has only the first ones.
- * @typedef {{keys: {key: string}[], count: number, revision: number, isWholeStore: boolean}} Counted
+ * The keys with a prefix at one revision. keys has only the first ones. coordination is one that belongs to locks, jobs or reboots.
+ * @typedef {{keys: {key: string}[], count: number, revision: number, isWholeStore: boolean, coordination?: string}} Counted
  */
 
 /**
@@ -49,7 +56,28 @@ async function countKeys(prefix) {
   const all = await range({...within(""), revision: found.revision, count_only: true}).catch((error) => {
     if (error.code !== 7) throw error;
   });
-  return {...found, isWholeStore: all?.count === found.count};
+  return {...found, isWholeStore: all?.count === found.count, coordination: await findCoordination(prefix, found.revision)};
+}
+
+/**
+ * Returns the first key with a prefix that belongs to locks, jobs or reboots, if there is one.
+ * @param {string} prefix
+ * @param {number} revision
+ */
+async function findCoordination(prefix, revision) {
+  for (const where = within(prefix); ; ) {
+    const page = await range({...where, revision, limit: searchedKeys, keys_only: true});
+    for (const {key} of page.keys) {
+      const fitting = shapes.filter((shape) => shape.key.test(key));
+      if (fitting.length === 0) continue;
+
+      const {value} = await get(key, revision);
+      if (fitting.some((shape) => shape.value.test(value))) return key;
+    }
+
+    if (!page.more) return;
+    where.key = `${page.keys.at(-1).key}\0`;
+  }
 }
 
 /**
@@ -63,11 +91,12 @@ async function confirmAndDelete(prefix, counted, isRecount) {
   let hasChanged = false;
 
   /**
-   * @param {{number: string}} fields
+   * @param {{number: string, force?: string}} fields
    * @param {{signal: AbortSignal, change: (change: object) => Promise<{succeeded?: boolean, deleted?: number}>}} tools
    */
-  async function run({number}, {signal, change}) {
+  async function run({number, force}, {signal, change}) {
     if (number.replace(/[,\s]/g, "") !== String(counted.count)) throw new Error(`Type ${count(counted.count)} to delete these keys.`);
+    if (counted.coordination && force?.trim() !== forceWord) throw new Error(`Type ${forceWord} to delete the keys of locks, jobs or reboots too.`);
 
     // The transaction notices keys that were created or changed. It cannot notice those that are gone.
     hasChanged = (await range({...where, count_only: true}, signal)).count !== counted.count;
@@ -81,7 +110,10 @@ async function confirmAndDelete(prefix, counted, isRecount) {
   await ask({
     title: `Delete ${many(counted.count, "key that begins", "keys that begin")} with ${name(prefix)}?`, action: "Delete", danger: true,
     text: describeKeys(counted, isRecount),
-    fields: {number: {label: "To confirm, type the number of keys", inputmode: "numeric", required: true, autofocus: true}},
+    fields: {
+      number: {label: "To confirm, type the number of keys", inputmode: "numeric", required: true, autofocus: true},
+      ...(counted.coordination && {force: {label: `To delete the keys of locks, jobs or reboots too, type ${forceWord}`}}),
+    },
     run,
   });
   return hasChanged;
@@ -91,14 +123,16 @@ async function confirmAndDelete(prefix, counted, isRecount) {
  * @param {Counted} counted
  * @param {boolean} isRecount
  */
-const describeKeys = ({keys, count: all, isWholeStore}, isRecount) => [
+const describeKeys = ({keys, count: all, isWholeStore, coordination}, isRecount) => [
   isRecount && el("p", {class: "summary warn", role: "alert"}, "Somebody has changed these keys meanwhile, so nothing was deleted. This is the new count. ",
     "If they change all the time, stop the program that writes them, or use ", el("code", {}, "coordctl del --prefix"), "."),
   isWholeStore && el("p", {class: "summary bad"}, "This deletes every key in the store."),
+  coordination && el("p", {class: "summary bad"}, `This includes keys of locks, jobs or reboots, such as ${name(coordination)}. `,
+    "Without them, a lock can get a second holder, a job can run again, and too many machines can reboot. Restore does not bring them back."),
   el("pre", {class: "value", tabindex: 0, "aria-label": "Keys to delete"},
     keys.map(({key}) => `${name(key)}\n`), all > keys.length && `and ${count(all - keys.length)} more`),
   "The slider still shows them afterwards, until the history is compacted. " +
-    "Keys that have a lease or belong to locks or reboots are deleted too, and Restore does not bring those back.",
+    "Keys that have a lease are deleted too, and Restore does not bring those back.",
 ];
 
 /**
