@@ -33,6 +33,7 @@ type compaction struct {
 
 	// kept are tombstones at the compact revision itself. The index has dropped them, but
 	// a watch from that revision must still see them. The next compaction deletes them.
+	// See keptRevision for the one exception.
 	kept []recordID
 }
 
@@ -52,13 +53,25 @@ func (s *Store) applyCompaction(r *pb.CompactionRequest) (*pb.CompactionResponse
 		return nil, ErrFutureRevision
 	}
 	s.recall(r.Revision)
+	keptBefore := s.keptRevision()
 	s.current.compact = r.Revision
 	c := &s.compaction
 	c.searching, c.from = true, nil
-	c.found, c.kept = append(c.found, c.kept...), nil
+	if s.keptRevision() != keptBefore {
+		c.found, c.kept = append(c.found, c.kept...), nil
+	}
 	s.queue(backend.Meta, scheduledCompactKey, revisionKey(r.Revision))
 	s.repayCompacted(r.Revision)
 	return &pb.CompactionResponse{Header: s.header()}, nil
+}
+
+// keptRevision returns the revision whose tombstones a compaction keeps: the compact revision. If a skip begins there, it is
+// the one before, because its records show where the skip begins.
+func (s *Store) keptRevision() int64 {
+	if s.current.skips.beginsAt(s.current.compact) {
+		return s.current.compact - 1
+	}
+	return s.current.compact
 }
 
 // CompactStep does one step of the pending physical compaction. It visits at most limit
@@ -92,9 +105,9 @@ func (s *Store) CompactStep(limit int) (removed int, more bool) {
 
 // searchObsolete finds more obsolete records in the index.
 func (s *Store) searchObsolete(limit int) {
-	c := &s.compaction
+	c, keptRevision := &s.compaction, s.keptRevision()
 	c.from = s.tree.Compact(s.current.compact, c.from, limit, func(rev index.Revision, tombstone bool) {
-		if e := (recordID{rev, tombstone}); rev.Main == s.current.compact {
+		if e := (recordID{rev, tombstone}); rev.Main == keptRevision {
 			c.kept = append(c.kept, e)
 		} else {
 			c.found = append(c.found, e)

@@ -51,7 +51,7 @@ type Cursor struct {
 
 	mu        sync.Mutex
 	next      int64 // first revision that Next has not processed
-	compacted int64 // compact revision that made the cursor lose its position; 0: none
+	compacted int64 // see CompactRevision
 }
 
 // Watch returns a cursor. The writer calls ready when a caught-up cursor may have new
@@ -71,8 +71,8 @@ func (s *Store) Watch(o WatchOptions, ready func()) *Cursor {
 	case c.start == 0:
 		c.next = v.revision + 1
 	case c.start <= v.revision:
-		if c.start < v.compact {
-			c.compacted = v.compact
+		if first := v.skips.watchableFrom(max(c.start, v.compact)); first > c.start {
+			c.compacted = first
 		}
 		s.watchers.startInPast(c)
 	}
@@ -128,7 +128,8 @@ func (c *Cursor) Revision() int64 {
 	return min(max(wake, c.next)-1, c.store.view.Load().revision)
 }
 
-// CompactRevision returns the compact revision that overtook the cursor, or 0.
+// CompactRevision returns 0 while the cursor has its position. If that is compacted, or a restore has skipped it, the result is
+// the first later revision at which a cursor can start.
 func (c *Cursor) CompactRevision() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,9 +141,9 @@ func (c *Cursor) CompactRevision() int64 {
 // Next again, also without events, because each call does a limited amount of work. No
 // events and more == false mean that the cursor is caught up, and ready will be called.
 //
-// A cursor opened below the compact revision gets ErrCompacted. So does a cursor that a
-// compaction has overtaken, if it lags by more than the Options allow. The events are shared
-// with other cursors: do not modify them.
+// A cursor opened below the compact revision gets ErrCompacted. So does a cursor that starts
+// at a revision which a restore has skipped, and one that a compaction has overtaken, if it
+// lags by more than the Options allow. The events are shared with other cursors: do not modify them.
 func (c *Cursor) Next(maxBytes int) (events []*mvccpb.Event, more bool, err error) {
 	return c.NextWithin(maxBytes, nil)
 }
@@ -158,10 +159,10 @@ func (c *Cursor) NextWithin(maxBytes int, budget *Budget) (events []*mvccpb.Even
 		if c.closed || wake == 0 {
 			return nil, false, nil
 		}
-		if c.compacted != 0 {
+		v := c.store.view.Load()
+		if c.checkStart(v); c.compacted != 0 {
 			return nil, false, ErrCompacted
 		}
-		v := c.store.view.Load()
 		sc := scan{
 			Cursor:  c,
 			from:    max(c.next, wake),
@@ -173,13 +174,21 @@ func (c *Cursor) NextWithin(maxBytes int, budget *Budget) (events []*mvccpb.Even
 		case errors.Is(err, errStale):
 			continue
 		case errors.Is(err, ErrCompacted):
-			c.compacted = v.compact
+			c.compacted = v.skips.watchableFrom(v.compact)
 			return nil, false, err
 		case err != nil:
 			return nil, false, err
 		}
 		c.next = sc.from
 		return sc.events, c.next <= v.revision || !c.markCaughtUp(v), nil
+	}
+}
+
+// checkStart ends a cursor that has waited for a future revision, if a snapshot has shown that a restore skipped it.
+func (c *Cursor) checkStart(v *view) {
+	isWaiting := c.next <= c.start
+	if isWaiting && v.skips.watchableFrom(c.start) > c.start {
+		c.compacted = v.skips.watchableFrom(max(c.start, v.compact))
 	}
 }
 

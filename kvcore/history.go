@@ -62,6 +62,9 @@ func (s *Store) RevisionAt(millis int64) (int64, error) {
 		first := max(r.compact, 1)
 		later := sort.Search(int(r.revision-first)+1, func(i int) bool { return r.written(first+int64(i)).millis > millis })
 		revision := first + int64(later) - 1
+		if revision >= first { // skipped revisions have the time of the backup, and were never current
+			revision = max(r.skips.back(revision, 0), first)
+		}
 		if revision != 1 || first != 1 { // the empty store has no time
 			r.timeOf(revision)
 		}

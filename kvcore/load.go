@@ -42,8 +42,8 @@ func load(b backend.Backend) (*loaded, error) {
 		return nil, fmt.Errorf("kvcore: load: %w", backend.ErrClosed)
 	}
 	defer r.Release()
-	return loadSome(r, loadFormat, loadLimits, loadLoans, loadCompaction, loadKeys, loadLeases, loadMembers, loadPolicy, loadMarks, loadConfState,
-		loadChain, loadAuth, loadAlarms, loadTimeline, loadJournal, loadRetention, loadLastUndo, loadVersions)
+	return loadSome(r, loadFormat, loadLimits, loadLoans, loadCompaction, loadKeys, loadSkips, loadLeases, loadMembers, loadPolicy, loadMarks,
+		loadConfState, loadChain, loadAuth, loadAlarms, loadTimeline, loadJournal, loadRetention, loadLastUndo, loadVersions)
 }
 
 // loadSome reads the applied position, and then some parts of the state, in order.

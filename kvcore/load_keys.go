@@ -1,7 +1,9 @@
 package kvcore
 
 import (
+	"cmp"
 	"runtime"
+	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -15,7 +17,7 @@ const (
 	// loadedParts is the maximum number of parts per CPU. Several parts balance the
 	// load, because a compaction leaves many records in some parts and few in others.
 	loadedParts = 8
-	// partRevisions is the approximate minimum number of revisions per part.
+	// partRevisions is the number of revisions below which a part is not split.
 	partRevisions = 10_000
 )
 
@@ -62,14 +64,30 @@ func loadKeys(st *loaded, r *backend.Reader) error {
 	return nil
 }
 
-// partition splits bucket key into parts that span equally many revisions. It returns the
-// borders of the parts; the first and the last one are nil.
+// partition splits bucket key into parts that span about equally many revisions. It leaves out
+// ranges without records, such as those that a restore has skipped. It returns the borders of
+// the parts; the first and the last one are nil.
 func partition(r *backend.Reader, maxParts int) (bounds [][]byte) {
-	last := lastRevision(r)
-	parts := min(int64(maxParts), 1+last/partRevisions)
-	bounds = make([][]byte, parts+1)
-	for i := int64(1); i < parts; i++ {
-		bounds[i] = revisionKey(last / parts * i)
+	type part struct{ first, last int64 }
+	byWidth := func(a, b part) int { return cmp.Compare(a.last-a.first, b.last-b.first) }
+
+	parts := []part{{1, lastRevision(r)}}
+	for len(parts) < maxParts {
+		widest := slices.MaxFunc(parts, byWidth)
+		if widest.last-widest.first < partRevisions {
+			break
+		}
+
+		i, middle := slices.Index(parts, widest), widest.first+(widest.last-widest.first)/2
+		parts[i].first = middle
+		if last := lastRevisionBefore(r, revisionKey(middle)); last >= widest.first {
+			parts = slices.Insert(parts, i, part{widest.first, last})
+		}
+	}
+
+	bounds = make([][]byte, len(parts)+1)
+	for i := 1; i < len(parts); i++ {
+		bounds[i] = revisionKey(parts[i].first)
 	}
 	return bounds
 }

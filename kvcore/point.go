@@ -48,7 +48,7 @@ func (s *Store) Passed(p *coordv1.Point) (bool, error) {
 func (s *Store) Parent() (*coordv1.Point, error) {
 	return read(s, ReadOptions{}, func(r *readTxn) *coordv1.Point {
 		began := r.get([]byte(EpochKey), r.revision).GetModRevision()
-		p := r.identify(&coordv1.Point{Revision: began - 1})
+		p := r.identify(&coordv1.Point{Revision: r.skips.back(began-1, 0)})
 		if p.RevisionHash == 0 {
 			return nil
 		}

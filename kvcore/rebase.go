@@ -23,10 +23,12 @@ type Origin struct {
 	ConfState   *raftpb.ConfState
 	Members     []*coordpb.Member
 
-	// BumpRevision, if not 0, raises the current revision by this amount and marks all
-	// earlier ones as compacted. Clients that have seen newer revisions than the backup
-	// holds then never see revisions go back, and their watches end.
+	// BumpRevision raises the current revision by this amount. Clients that have seen newer
+	// revisions than the backup holds then never see revisions go back, and their watches end.
 	BumpRevision uint64
+	// MarkCompacted also compacts all revisions before the raised one. It has no effect
+	// without BumpRevision.
+	MarkCompacted bool
 }
 
 // Rebase turns the store of any cluster, coordd or etcd, into the first state of a new
@@ -69,10 +71,12 @@ func Rebase(b backend.Backend, o Origin) error {
 	}
 	batch.Put(backend.Meta, timesKey, st.times.encode(complete, min(st.journaled, newest)))
 	if o.BumpRevision > 0 {
-		// As etcdutl does: an empty record at the new revision, and a compaction that is scheduled but not finished.
+		// As etcdutl does: an empty record at the new revision. Its compaction is scheduled but not finished.
 		bumped := revisionKey(newest + int64(o.BumpRevision))
 		batch.Put(backend.Key, bumped, nil)
-		batch.Put(backend.Meta, scheduledCompactKey, bumped)
+		if o.MarkCompacted {
+			batch.Put(backend.Meta, scheduledCompactKey, bumped)
+		}
 	}
 	return b.Commit(batch)
 }

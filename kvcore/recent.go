@@ -46,7 +46,7 @@ func (s *Store) trim() bool {
 // cursor has started in the past, at records that were dropped because nobody needed them.
 func (s *Store) recall(compact int64) {
 	t := &s.current.tail
-	from := max(s.watchers.oldestNeeded(), s.current.compact, t.floor-1-int64(s.options.RecentEvents))
+	from := max(s.watchers.oldestNeeded(), s.current.compact, s.current.skips.back(t.floor-1, int64(s.options.RecentEvents)))
 	if from >= min(compact, t.floor) {
 		return
 	}

@@ -58,9 +58,12 @@ func appendRevision(dst []byte, rev index.Revision, tombstone bool) []byte {
 }
 
 // lastRevision returns the highest main revision in bucket key, 0 if it is empty.
-func lastRevision(r *backend.Reader) int64 {
+func lastRevision(r *backend.Reader) int64 { return lastRevisionBefore(r, nil) }
+
+// lastRevisionBefore is lastRevision for the part of the bucket before the key end.
+func lastRevisionBefore(r *backend.Reader, end []byte) int64 {
 	return int64(sort.Search(math.MaxInt64, func(rev int) bool {
-		for range r.Ascend(backend.Key, revisionKey(int64(rev)+1), nil) {
+		for range r.Ascend(backend.Key, revisionKey(int64(rev)+1), end) {
 			return false
 		}
 		return true

@@ -119,6 +119,7 @@ type view struct {
 	compact  int64 // -1 before the first compaction, as in etcd
 	finished int64 // the physical compaction up to this revision is done
 	lastUndo int64 // see Store.LastUndo
+	skips    skips
 	applied  position
 	times    timeline
 	auth     *auth.Table

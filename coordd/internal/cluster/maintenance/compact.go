@@ -42,7 +42,7 @@ func (m *Member) compact(ctx context.Context, p *CompactionPolicy) {
 // oldestKept returns the revision at which a policy would compact now, or 0 or less.
 func (m *Member) oldestKept(p *CompactionPolicy) (revision int64) {
 	if p.period == 0 {
-		return m.Store.Revision() - p.keep
+		return m.Store.RevisionBefore(p.keep)
 	}
 	revision, err := m.Store.RevisionAt(m.Node.Time().Add(-p.period).UnixMilli())
 	if err != nil || revision == 1 {

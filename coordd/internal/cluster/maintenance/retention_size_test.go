@@ -354,7 +354,7 @@ func TestInterruptedUndoKeepsItsSource(t *testing.T) {
 	})
 }
 
-// TestSkippedRevisionsAreNoHistory opens a store whose revision was raised without a compaction.
+// TestSkippedRevisionsAreNoHistory opens a store whose revision a restore has raised.
 func TestSkippedRevisionsAreNoHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := backend.NewMemory()
@@ -362,7 +362,7 @@ func TestSkippedRevisionsAreNoHistory(t *testing.T) {
 		old.overwrite(50)
 		last := old.store.Revision()
 		must.Get(old.store.Flush())
-		raiseRevision(t, file, 1_000_000_000)
+		must.Succeed(kvcore.Rebase(file, kvcore.Origin{Index: 1, Term: 1, ConfState: new(raftpb.ConfState), BumpRevision: 1_000_000_000}))
 
 		s := newSizedStore(t, nodeOn(t, file), smallQuota).start()
 		s.overwrite(20)
@@ -386,21 +386,27 @@ func TestSkippedRevisionsAreNoHistory(t *testing.T) {
 	})
 }
 
+// TestPolicyCountsNoSkippedRevisions keeps 10 revisions of a store that has 4 since its restore.
+func TestPolicyCountsNoSkippedRevisions(t *testing.T) {
+	file := backend.NewMemory()
+	old := nodeOn(t, file)
+	for range 50 {
+		old.mustApply(t, &pb.PutRequest{Key: []byte("a")})
+	}
+	must.Get(old.store.Flush())
+	must.Succeed(kvcore.Rebase(file, kvcore.Origin{Index: 1, Term: 1, ConfState: new(raftpb.ConfState), BumpRevision: 1_000_000_000}))
+
+	n := nodeOn(t, file)
+	for range 4 {
+		n.mustApply(t, &pb.PutRequest{Key: []byte("a")})
+	}
+	if got, want := new(n.member()).oldestKept(policy(t, Revision, "10")), old.store.Revision()-6; got != want {
+		t.Errorf("the policy compacts at revision %d, want %d", got, want)
+	}
+}
+
 func nodeOn(t *testing.T, file backend.Backend) *fakeNode {
 	n := newNode(t)
 	n.store = must.Get(kvcore.Open(file, kvcore.Defaults()))
 	return n
-}
-
-// raiseRevision restores a store with a higher revision, and takes back the compaction of that.
-func raiseRevision(t *testing.T, file backend.Backend, by uint64) {
-	t.Helper()
-	if err := kvcore.Rebase(file, kvcore.Origin{Index: 1, Term: 1, ConfState: new(raftpb.ConfState), BumpRevision: by}); err != nil {
-		t.Fatal(err)
-	}
-	batch := file.Begin(1, 1)
-	batch.Delete(backend.Meta, []byte("scheduledCompactRev"))
-	if err := file.Commit(batch); err != nil {
-		t.Fatal(err)
-	}
 }

@@ -184,7 +184,7 @@ func convertStore(from EtcdMember, to string, maxLearners uint32) (members []*co
 		return nil, err
 	}
 	members = membersOf(store)
-	return members, rebase(b, members, 0)
+	return members, kvcore.Rebase(b, originOf(members))
 }
 
 // liftCorrupt disarms the alarms CORRUPT of other members, because these data replace theirs. It

@@ -44,6 +44,7 @@ type Config struct {
 	Snapshot      string // the backup's file
 	SkipHashCheck bool   // accept a file without a checksum, or with a wrong one
 	BumpRevision  uint64 // see kvcore.Origin
+	MarkCompacted bool   // see kvcore.Origin
 }
 
 // Restore creates the data directory, which is durable on return. Before that, and after a
@@ -102,14 +103,16 @@ func restoreFrom(cfg Config, makeStore func(path string, cluster *member.Cluster
 			return datadir.Identity{}, fmt.Errorf("restore: the backup %s cannot be read: %w", cfg.Snapshot, err)
 		}
 		id := datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}
-		return id, errors.Join(rebase(b, cluster.Members, cfg.BumpRevision), b.Close())
+		origin := originOf(cluster.Members)
+		origin.BumpRevision, origin.MarkCompacted = cfg.BumpRevision, cfg.MarkCompacted
+		return id, errors.Join(kvcore.Rebase(b, origin), b.Close())
 	})
 }
 
-// rebase makes a store the first state of a cluster with these members.
-func rebase(b backend.Backend, members []*coordpb.Member, bumpRevision uint64) error {
+// originOf returns the first state of a cluster with these members.
+func originOf(members []*coordpb.Member) kvcore.Origin {
 	at := datadir.Beginning
-	return kvcore.Rebase(b, kvcore.Origin{Index: at.Index, Term: at.Term, ConfState: member.ConfState(members), Members: members, BumpRevision: bumpRevision})
+	return kvcore.Origin{Index: at.Index, Term: at.Term, ConfState: member.ConfState(members), Members: members}
 }
 
 // create creates the data directory of a member of a new cluster. makeStore creates the

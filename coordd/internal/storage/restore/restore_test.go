@@ -259,7 +259,7 @@ func TestClusterIsNew(t *testing.T) {
 
 func TestBumpRevision(t *testing.T) {
 	cfg := config(t, unpack(t, "etcd-3.7.3"))
-	cfg.BumpRevision = 1000
+	cfg.BumpRevision, cfg.MarkCompacted = 1000, true
 	store := openStore(t, mustRestore(t, cfg).Store())
 	const bumped = newest + 1000
 	if store.Revision() != bumped || store.CompactRevision() != bumped {
