@@ -44,7 +44,8 @@ func Newest(of clientv3.Op, after int64) clientv3.Op {
 // Update takes the answers to Reads, or to the reads of Track, and reports whether the keys may have changed. That is so at
 // the first update, and if the header shows a restored store.
 func (t *Tracker) Update(header *pb.ResponseHeader, answers []*pb.ResponseOp) (changed bool) {
-	changed = t.counts == nil || header.GetClusterId() != t.cluster || header.GetRevision() < t.revision
+	isRestored := header.GetRevision() < t.revision || IsLeap(t.revision, header.GetRevision())
+	changed = t.counts == nil || header.GetClusterId() != t.cluster || isRestored
 	counts := make([]int64, len(t.ranges))
 	for i := range counts {
 		answer := answers[i].GetResponseRange()
@@ -56,6 +57,13 @@ func (t *Tracker) Update(header *pb.ResponseHeader, answers []*pb.ResponseOp) (c
 	changed = changed || !slices.Equal(counts, t.counts)
 	t.cluster, t.revision, t.counts = header.GetClusterId(), header.GetRevision(), counts
 	return changed
+}
+
+// IsLeap reports whether the revision has risen further between two answers than writes can explain. A restore raises it by a
+// billion, less the writes that it loses.
+func IsLeap(before, now int64) bool {
+	const maxWrites = 100_000_000
+	return now-before > maxWrites
 }
 
 // Reset makes the next update report a change. Call it when the store has not answered: it may come back with older data.

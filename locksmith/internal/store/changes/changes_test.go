@@ -33,6 +33,8 @@ func TestTracker(t *testing.T) {
 		{"nothing again", nil, nil, false},
 		{"a reset", nil, func(*pb.ResponseHeader) { tracker.Reset() }, true},
 		{"another cluster", nil, func(h *pb.ResponseHeader) { h.ClusterId++ }, true},
+		{"the first cluster", nil, nil, true},
+		{"a raised revision", nil, func(h *pb.ResponseHeader) { h.Revision += 1_000_000_000 }, true},
 	} {
 		_, err := client.Txn(t.Context()).Then(step.writes...).Commit()
 		testenv.Must(t, err)

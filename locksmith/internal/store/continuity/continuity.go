@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/locksmith/internal/store/changes"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 )
@@ -41,7 +42,9 @@ func (t *Tracker) Observe(sent time.Time, resp *clientv3.TxnResponse, err error)
 	case err == nil:
 		isOtherCluster := t.cluster != 0 && resp.Header.ClusterId != t.cluster
 		isRewound := sent.After(t.answeredAt) && resp.Header.Revision < t.revision
-		if t.isOutage || isOtherCluster || isRewound {
+		isRaised := t.revision != 0 && changes.IsLeap(t.revision, resp.Header.Revision)
+		isRestored := isOtherCluster || isRewound || isRaised
+		if t.isOutage || isRestored {
 			t.gapEnd = now
 		}
 		t.failingSince = time.Time{}

@@ -23,6 +23,7 @@ func TestGapsOfTheStore(t *testing.T) {
 		"a later revision":    {answer(1, 11), nil, false},
 		"a canceled request":  {nil, context.Canceled, false},
 		"an earlier revision": {answer(1, 9), nil, true},
+		"a raised revision":   {answer(1, 1_000_000_005), nil, true},
 		"another cluster":     {answer(2, 11), nil, true},
 		"a full store":        {nil, rpctypes.ErrNoSpace, true},
 	} {
