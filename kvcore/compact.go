@@ -105,9 +105,9 @@ func (s *Store) CompactStep(limit int) (removed int, more bool) {
 
 // searchObsolete finds more obsolete records in the index.
 func (s *Store) searchObsolete(limit int) {
-	c, keptRevision := &s.compaction, s.keptRevision()
+	c := &s.compaction
 	c.from = s.tree.Compact(s.current.compact, c.from, limit, func(rev index.Revision, tombstone bool) {
-		if e := (recordID{rev, tombstone}); rev.Main == keptRevision {
+		if e := (recordID{rev, tombstone}); rev.Main == s.keptRevision() {
 			c.kept = append(c.kept, e)
 		} else {
 			c.found = append(c.found, e)

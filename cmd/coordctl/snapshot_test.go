@@ -20,6 +20,7 @@ import (
 	"github.com/coordd/coordd/cmd/coordctl/internal/fileowner"
 	"github.com/coordd/coordd/cmd/coordctl/internal/fileowner/ownertest"
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -233,8 +234,7 @@ func TestSnapshotRestore(t *testing.T) {
 	for _, args := range [][]string{
 		{"snapshot", "restore"},
 		{"snapshot", "restore", path, "other"},
-		{"snapshot", "restore", path, "--mark-compacted"},
-		{"snapshot", "restore", path, "--bump-revision", "10"},
+		{"snapshot", "restore", path, "--bump-revision", "0", "--mark-compacted"},
 		{"snapshot", "save"},
 		{"snapshot", "status", path, "other"},
 	} {
@@ -252,6 +252,31 @@ func TestSnapshotRestore(t *testing.T) {
 	}
 	if code, out, errs := inProcess(t, "debug", "hash", "--data-dir", dir); code != 0 || !strings.HasSuffix(out, ", 60, 60\n") {
 		t.Errorf("exit code %d, hash %q, %s", code, out, errs)
+	}
+}
+
+// The backup has revision 50, and is compacted at 30.
+func TestRestoreRaisesTheRevision(t *testing.T) {
+	path := backupFile(t)
+	before, err := datatool.InspectSnapshot(path)
+	testenv.Must(t, err)
+
+	for flags, want := range map[string]string{
+		"":                   ", 1000000050, 30\n",
+		"--mark-compacted":   ", 1000000050, 1000000050\n",
+		"--bump-revision 10": ", 60, 30\n",
+		"--bump-revision 0":  ", 50, 30\n",
+	} {
+		dir := filepath.Join(t.TempDir(), "data")
+		if code, _, errs := inProcess(t, append([]string{"snapshot", "restore", path, "--data-dir", dir}, strings.Fields(flags)...)...); code != 0 {
+			t.Fatalf("%q: exit code %d, %s", flags, code, errs)
+		}
+		if _, out, errs := inProcess(t, "debug", "hash", "--data-dir", dir); !strings.HasSuffix(out, want) {
+			t.Errorf("%q: the hash, revision and compact revision are %q, want %q; %s", flags, out, want, errs)
+		}
+		if after, err := datatool.InspectSnapshot(filepath.Join(dir, "member/snap/db")); err != nil || after.TotalKey != before.TotalKey {
+			t.Errorf("%q: %d keys, %v; want %d", flags, after.TotalKey, err, before.TotalKey)
+		}
 	}
 }
 

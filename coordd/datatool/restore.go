@@ -1,6 +1,7 @@
 package datatool
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -9,11 +10,21 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/restore"
 )
 
+// DefaultBumpRevision is how far a restore raises the revision by default.
+const DefaultBumpRevision = 1_000_000_000
+
 // RestoreConfig says what to restore, and for which member of a new cluster.
 type RestoreConfig struct {
 	Snapshot      string // the file, or the directory of a continuous backup
 	SkipHashCheck bool   // accept a file without a checksum, or with a wrong one
-	BumpRevision  uint64 // is added to the revision; all earlier revisions then count as compacted
+
+	// BumpRevision is added to the revision; 0 means DefaultBumpRevision. A watch that has seen a write which the backup lacks
+	// then ends as compacted. All members need the same value.
+	BumpRevision uint64
+	// MarkCompacted also compacts the history of the backup.
+	MarkCompacted bool
+	// KeepRevision turns both off. Watches of the old cluster then miss changes.
+	KeepRevision bool
 
 	// These mean the same as in coordd.Config. The directories must be empty or missing.
 	DataDir, WALDir          string
@@ -24,8 +35,14 @@ type RestoreConfig struct {
 }
 
 func (c *RestoreConfig) internal() restore.Config {
+	bump := cmp.Or(c.BumpRevision, DefaultBumpRevision)
+	if c.KeepRevision {
+		bump = 0
+	}
+
 	return restore.Config{
-		Snapshot: c.Snapshot, SkipHashCheck: c.SkipHashCheck, BumpRevision: c.BumpRevision, DataDir: c.DataDir, WALDir: c.WALDir,
+		Snapshot: c.Snapshot, SkipHashCheck: c.SkipHashCheck, DataDir: c.DataDir, WALDir: c.WALDir,
+		BumpRevision: bump, MarkCompacted: c.MarkCompacted,
 		Config: member.Config{
 			Name: c.Name, InitialAdvertisePeerURLs: c.InitialAdvertisePeerURLs,
 			InitialCluster: c.InitialCluster, InitialClusterToken: c.InitialClusterToken,
@@ -39,7 +56,7 @@ func Restore(cfg RestoreConfig) error { return restore.Restore(cfg.internal()) }
 
 // Restored says what [RestoreAt] did.
 type Restored struct {
-	Revision int64
+	Revision int64   // of the backup, before the raise
 	End      Range   // the last range of the restored history
 	Avoided  []error // why some files were not used
 }

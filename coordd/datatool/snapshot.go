@@ -68,6 +68,17 @@ func InspectSnapshot(path string) (SnapshotStatus, error) {
 	return SnapshotStatus(status), err
 }
 
+// LacksRevision reports whether the cluster of a snapshot has never had a revision: it had not got that far, or a restore has
+// skipped it.
+func LacksRevision(path string, revision int64) (bool, error) {
+	store, err := backend.OpenBoltReadOnly(path)
+	if err != nil {
+		return false, err
+	}
+	defer store.Close() // it was only read
+	return kvcore.LacksRevision(store, revision), nil
+}
+
 // LastChange returns the time of the last entry in a snapshot, or in the database file of a stopped member. It is the zero
 // time for a file without times, such as one of etcd.
 func LastChange(path string) (time.Time, error) {

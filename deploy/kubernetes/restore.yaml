@@ -30,8 +30,6 @@ spec:
             - --name=coordd-0
             - --initial-advertise-peer-urls=https://coordd-0.coordd-members:2380
             - --initial-cluster-token=$(POD_UID) # keeps members of the old cluster out
-            - --bump-revision=1000000000 # beyond the revisions that clients have seen, unless the same series was restored before
-            - --mark-compacted
           env:
             - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
           resources:

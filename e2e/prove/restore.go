@@ -23,7 +23,7 @@ func restore(epoch bool) scenario {
 				t.Fatalf("the resource refused a holder before the restore")
 			}
 		}
-		s.restore(t)
+		s.restore(t, "--bump-revision", "0") // so that only the epoch can make the tokens rise
 		if !epoch {
 			must.Get(newClient(t, s.store.Endpoints()).Delete(t, recipes.EpochKey))
 		}
@@ -50,12 +50,15 @@ func (s *stage) backUp(t *experiment.T) {
 }
 
 // restore stops the only member and starts it again with the backup.
-func (s *stage) restore(t *experiment.T) {
+func (s *stage) restore(t *experiment.T, flags ...string) {
 	m := s.store.Members[0]
 	m.Kill()
 	t.Check(os.Rename(m.DataDir, s.in("before")))
-	t.Command(s.access, s.bin+"/coordctl", "snapshot", "restore", s.in("backup"), "--data-dir", m.DataDir, "--name", m.Name,
-		"--initial-advertise-peer-urls", m.PeerURL, "--initial-cluster", m.Name+"="+m.PeerURL, "--initial-cluster-token", "e2e")
+	args := []string{
+		"snapshot", "restore", s.in("backup"), "--data-dir", m.DataDir, "--name", m.Name,
+		"--initial-advertise-peer-urls", m.PeerURL, "--initial-cluster", m.Name + "=" + m.PeerURL, "--initial-cluster-token", "e2e",
+	}
+	t.Command(s.access, s.bin+"/coordctl", append(args, flags...)...)
 	t.Check(m.Start())
 	t.Check(m.AwaitReady(t))
 }

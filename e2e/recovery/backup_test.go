@@ -35,8 +35,8 @@ func checkRestored(t *testing.T, restored *cluster.Cluster, original *cluster.Me
 			t.Errorf("%s has the hash %d at revision %d, want %d", m.Name, got, revision, want)
 		}
 	}
-	if now := harness.Get(t, client, "mark").Header.Revision; now != revision+1 {
-		t.Errorf("the restored cluster is at revision %d, want %d", now, revision+1)
+	if now, want := harness.Get(t, client, "mark").Header.Revision, revision+datatool.DefaultBumpRevision+1; now != want {
+		t.Errorf("the restored cluster is at revision %d, want %d", now, want)
 	}
 }
 
@@ -147,8 +147,25 @@ func TestBackupOfARestoredCluster(t *testing.T) {
 	if len(ranges) != 2 || ranges[0].Series == ranges[1].Series || ranges[0].LastRevision != good+1 {
 		t.Fatalf("the ranges are %v, want one series for each cluster", ranges)
 	}
-	harness.MustExitWith(t, 1, []string{"snapshot", "restore", dir, "--data-dir", t.TempDir(), "--rev", fmt.Sprint(good + 1)}, "several series")
+	harness.MustExitWith(t, 1, []string{"snapshot", "restore", dir, "--data-dir", t.TempDir(), "--rev", fmt.Sprint(good + 1)}, "give the directory of the first")
 	checkRestored(t, harness.StartRestored(t, cluster.Spec{}, filepath.Join(dir, ranges[1].Series)), m, last)
+}
+
+// TestNewestStateAfterARestoreOfTheEnd checks that nobody has to choose a series, because the second one continues the first.
+func TestNewestStateAfterARestoreOfTheEnd(t *testing.T) {
+	t.Parallel()
+	c, dir := harness.StartCluster(t, 1), t.TempDir()
+	m := c.Members[0]
+	b := harness.StartBackup(t, dir, c.Endpoints())
+	harness.AwaitBackedUp(t, dir, harness.NewClient(t, c.Endpoints()...))
+	b.End(t, syscall.SIGTERM)
+	m.Kill()
+
+	harness.Restore(t, harness.Coordctl, dir, c, c.Members)
+	harness.StartReady(t, m)
+	harness.StartBackup(t, dir, c.Endpoints())
+	last, _ := harness.AwaitBackedUp(t, dir, harness.NewClient(t, c.Endpoints()...))
+	checkRestored(t, harness.StartRestored(t, cluster.Spec{}, dir), m, last)
 }
 
 func TestMembersOfDifferentMomentsSaySo(t *testing.T) {

@@ -23,11 +23,25 @@ type rewind struct {
 	*cluster.Cluster
 	client *clientv3.Client
 	backup string
+	flags  []string // of the restore
+}
+
+// eachRewind runs a test with a default restore, and with one that moves the revision back.
+func eachRewind(t *testing.T, test func(*testing.T, rewind)) {
+	t.Parallel()
+	for name, flags := range map[string][]string{"default": nil, "revision kept": {"--bump-revision", "0"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := startRewind(t)
+			r.flags = flags
+			test(t, r)
+		})
+	}
 }
 
 func startRewind(t *testing.T) rewind {
 	store := harness.StartCluster(t, 1)
-	r := rewind{store, harness.NewClient(t, store.Endpoints()...), harness.SaveSnapshot(t, harness.Coordctl, store.Members[0])}
+	r := rewind{store, harness.NewClient(t, store.Endpoints()...), harness.SaveSnapshot(t, harness.Coordctl, store.Members[0]), nil}
 	for range 50 {
 		harness.Put(t, r.client, "k", "")
 	}
@@ -36,7 +50,7 @@ func startRewind(t *testing.T) rewind {
 
 func (r rewind) restore(t *testing.T) {
 	r.Members[0].Kill()
-	harness.Restore(t, harness.Coordctl, r.backup, r.Cluster, r.Members)
+	harness.Restore(t, harness.Coordctl, r.backup, r.Cluster, r.Members, r.flags...)
 	harness.StartReady(t, r.Members[0])
 }
 
@@ -58,9 +72,7 @@ func TestObserveFollowsARestore(t *testing.T) {
 			return recipes.AttachSession(t.Context(), c, clientv3.NoLease)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := startRewind(t)
+		test := func(t *testing.T, r rewind) {
 			r.elect(t, "old")
 			election := recipes.NewElection(open(t, harness.NewClient(t, r.Endpoints()...)), "scheduler", nil)
 
@@ -79,7 +91,8 @@ func TestObserveFollowsARestore(t *testing.T) {
 			if got != "new" {
 				t.Errorf("after the restore, Observe yields %q, want the new leader", got)
 			}
-		})
+		}
+		t.Run(name, func(t *testing.T) { eachRewind(t, test) })
 	}
 }
 
@@ -94,9 +107,9 @@ func observe(ctx context.Context, election *recipes.Election, leaders chan<- str
 	}
 }
 
-func TestWatchingCommandsFailAfterARestore(t *testing.T) {
-	t.Parallel()
-	r := startRewind(t)
+func TestWatchingCommandsFailAfterARestore(t *testing.T) { eachRewind(t, testWatchingCommandsFail) }
+
+func testWatchingCommandsFail(t *testing.T, r rewind) {
 	destination := harness.StartProtected(t, 1)
 	folder := destination.NewCredentials(t, "mirror", "--prefix", "k")
 
@@ -118,9 +131,9 @@ func TestWatchingCommandsFailAfterARestore(t *testing.T) {
 }
 
 // The restore undoes only the last write, and keeps the cluster's ID. The store is past its old revision immediately.
-func TestWatchFailsAfterARestoreOfARecentState(t *testing.T) {
-	t.Parallel()
-	r := startRewind(t)
+func TestWatchFailsAfterARestoreOfARecentState(t *testing.T) { eachRewind(t, testRecentState) }
+
+func testRecentState(t *testing.T, r rewind) {
 	watch, lines, log := r.startWatch(t)
 
 	harness.Put(t, r.client, "k", "kept")

@@ -18,10 +18,11 @@ import (
 )
 
 // TestRestoreEndsHolders restores a backup that lacks a held lock. The holder must learn that its lock is lost, and a
-// resource must admit the next holder, although its revision is lower. The test runs on coordd, on etcd and in a
+// resource must admit the next holder, even if its revision is lower. The test runs on coordd, on etcd and in a
 // namespace.
 func TestRestoreEndsHolders(t *testing.T) {
 	t.Parallel()
+	keepRevision := []string{"--bump-revision", "0"}
 	plain := func(*clientv3.Client) {}
 	inTeam := func(c *clientv3.Client) {
 		c.KV, c.Watcher, c.Lease = namespace.NewKV(c.KV, "team/"), namespace.NewWatcher(c.Watcher, "team/"), namespace.NewLease(c.Lease, "team/")
@@ -29,11 +30,14 @@ func TestRestoreEndsHolders(t *testing.T) {
 	for name, c := range map[string]struct {
 		server, restorer string
 		client           func(*clientv3.Client)
+		flags            []string
 	}{
-		"coordd":                {harness.Coordd, harness.Coordctl, plain},
-		"coordd in a namespace": {harness.Coordd, harness.Coordctl, inTeam},
-		"etcd":                  {harness.Etcd, harness.Etcdutl, plain},
-		"etcd in a namespace":   {harness.Etcd, harness.Etcdutl, inTeam},
+		"coordd":                        {harness.Coordd, harness.Coordctl, plain, nil},
+		"coordd in a namespace":         {harness.Coordd, harness.Coordctl, inTeam, nil},
+		"coordd with the revision kept": {harness.Coordd, harness.Coordctl, plain, keepRevision},
+		"coordd in a namespace with the revision kept": {harness.Coordd, harness.Coordctl, inTeam, keepRevision},
+		"etcd":                {harness.Etcd, harness.Etcdutl, plain, nil},
+		"etcd in a namespace": {harness.Etcd, harness.Etcdutl, inTeam, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -57,7 +61,7 @@ func TestRestoreEndsHolders(t *testing.T) {
 			testenv.Must(t, guard.Advance(held.Token()))
 
 			m.Kill()
-			harness.Restore(t, c.restorer, backup, store, store.Members)
+			harness.Restore(t, c.restorer, backup, store, store.Members, c.flags...)
 			harness.StartReady(t, m)
 			if c.restorer != harness.Coordctl {
 				_, err := admin.BumpEpoch(ctx, all)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -81,6 +82,22 @@ func TestRestoreForOtherFlagsPrintsTheCommand(t *testing.T) {
 			}
 			harness.CheckHashes(t, c)
 		})
+	}
+}
+
+// The advised restore must not raise the revision of one member a second time.
+func TestAdvisedRestoreAgreesWithTheOtherMembers(t *testing.T) {
+	t.Parallel()
+	c := harness.StartSpec(t, cluster.Spec{Size: 3, NoUsers: true})
+	restoreUnnamed(t, c)
+	m := c.Members[0]
+	before, err := datatool.InspectSnapshot(harness.StoreFile(m))
+	testenv.Must(t, err)
+
+	harness.ExpectRefusal(t, m, "was restored for member")
+	restoreAsAdvised(t, m)
+	if after, err := datatool.InspectSnapshot(harness.StoreFile(m)); err != nil || after.Revision != before.Revision {
+		t.Errorf("the revision is %d, %v; want %d", after.Revision, err, before.Revision)
 	}
 }
 
@@ -180,7 +197,7 @@ func TestLateRestoredMemberFollowsOnlyItsBackup(t *testing.T) {
 
 			if test.restored == 1 {
 				harness.ExpectRefusal(t, late, "have not begun with the backup")
-				if out := harness.MustRun(t, harness.Coordctl, "snapshot", "status", harness.StoreFile(late), "-w", "json"); !strings.Contains(out, `"revision":2,`) {
+				if out := harness.MustRun(t, harness.Coordctl, "snapshot", "status", harness.StoreFile(late), "-w", "json"); !strings.Contains(out, `"revision":1000000002,`) {
 					t.Errorf("the store is no longer that of the backup: %s", out)
 				}
 				restoreAsAdvised(t, late)

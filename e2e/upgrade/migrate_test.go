@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -30,7 +31,7 @@ func TestMoveFromEtcdAndBack(t *testing.T) {
 
 	c := harness.StartRestored(t, cluster.Spec{Size: 3}, backup)
 	harness.CheckContent(t, c, before)
-	checkRaised(t, c, before.Revision)
+	checkRaised(t, c, before.Revision+datatool.DefaultBumpRevision)
 	harness.Put(t, harness.NewClient(t, c.Endpoints()...), "key/on coordd", "new", clientv3.WithLease(lease))
 	checkWayBack(t, c.Members[0])
 }

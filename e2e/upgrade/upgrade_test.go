@@ -43,6 +43,31 @@ func TestRollingUpgrade(t *testing.T) {
 	harness.CheckLogs(t, c.Members)
 }
 
+// TestRestoredStoreBesideTheLastRelease runs a member of the last release on a store whose revision was raised without a compaction.
+func TestRestoredStoreBesideTheLastRelease(t *testing.T) {
+	t.Parallel()
+	old := harness.StartCluster(t, 1)
+	last := harness.Put(t, harness.NewClient(t, old.Endpoints()...), "k", "old")
+	c := harness.StartRestored(t, cluster.Spec{Size: 3}, harness.SaveSnapshot(t, harness.Coordctl, old.Members[0]))
+	harness.RestartWith(t, c.Members[0], harness.Released)
+
+	client := harness.NewClient(t, c.Members[0].ClientURL)
+	harness.Put(t, client, "k", "new")
+	if got := harness.Get(t, client, "k", clientv3.WithRev(last)).Kvs; len(got) != 1 || string(got[0].Value) != "old" {
+		t.Errorf("at the backup's revision, the key is %v", got)
+	}
+	harness.CheckHashes(t, c)
+	harness.Compact(t, client, last+1)
+	harness.CheckHashes(t, c)
+	harness.CheckChains(t, c, client)
+
+	harness.RestartWith(t, c.Members[0], harness.Coordd)
+	watch := harness.NewClient(t, c.Members[0].ClientURL).Watch(harness.Context(t), "k", clientv3.WithRev(last+2))
+	if got := <-watch; got.CompactRevision == 0 {
+		t.Errorf("after the upgrade, a watch from a skipped revision has %v, %v", got.Events, got.Err())
+	}
+}
+
 // TestUsersBesideTheLastRelease checks that users, tokens and permissions work while members of the last release and new ones run.
 func TestUsersBesideTheLastRelease(t *testing.T) {
 	t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/coordd/datatool"
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/e2e/must"
@@ -95,6 +96,7 @@ func (h *host) restore(backup []byte) {
 	must.Succeed(h.dir.write(joinLayout.Store(), backup))
 	at := datadir.Beginning
 	origin := kvcore.Origin{Index: at.Index, Term: at.Term, ConfState: member.ConfState(cluster.Members), Members: cluster.Members}
+	origin.BumpRevision = datatool.DefaultBumpRevision
 	must.Succeed(kvcore.Rebase(must.Get(h.dir.openStore(joinLayout.Store())), origin))
 	must.Succeed(datadir.CreateLog(h.dir, joinLayout.Log(), datadir.Identity{Cluster: cluster.ID, Member: cluster.Self}, at, joinLog))
 }

@@ -60,7 +60,7 @@ func (s *Storage) Advise(seen identity.Sighting) string {
 
 // compareRevisions says what an operator must know before preferring the data of this machine.
 func (s *Storage) compareRevisions(seen identity.Sighting) string {
-	known := fmt.Sprintf("This data has revision %d", s.Store.Revision())
+	known := fmt.Sprintf("This data has revision %d", s.Store.RevisionBefore(0)) // without the raise of a restore
 	if seen.Revision > 0 {
 		known += fmt.Sprintf(", and the other machine had revision %d then", seen.Revision)
 	}

@@ -33,7 +33,7 @@ func (s *Storage) CheckSameBeginning(other *coordpb.Machine) error {
 		return nil
 	case isRestored && (lacksRaise || isBehind):
 		return fmt.Errorf("coordd: the other members have not begun with the backup of this one, so it keeps the data in %s, and ends. "+
-			"To serve the backup, stop all members, and restore each one with a new --initial-cluster-token. "+
+			"To serve the backup, stop all members, and restore each one with the same release and a new --initial-cluster-token. "+
 			"To give it up for the data of %s, run `%s`, and start this member", s.Dir.Data, other.GetName(), s.moveAside(time.Now()))
 	case !isRestored && hasRaise && !s.WasWrittenTo():
 		return fmt.Errorf("coordd: this member has begun empty before it could reach %s, which was restored or has raised the epoch. "+

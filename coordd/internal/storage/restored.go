@@ -76,6 +76,7 @@ func (s *Storage) adviseRestoreAgain() string {
 
 	now := time.Now()
 	restore := []string{"coordctl", "snapshot", "restore", s.asideDir(now) + "/snap/db", "--skip-hash-check", "--data-dir", s.Dir.Data}
+	restore = append(restore, "--bump-revision", "0") // the first restore has raised it, as on the other members
 	if s.Dir.WAL != "" {
 		restore = append(restore, "--wal-dir", s.Dir.WAL)
 	}

@@ -28,8 +28,8 @@ func snapshotRestoreCommand(f *pflag.FlagSet) cli.Command {
 	f.StringVar(&cfg.InitialClusterToken, "initial-cluster-token", "etcd-cluster", "different tokens give clusters with equal addresses different IDs")
 	f.StringSliceVar(&cfg.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", []string{"http://127.0.0.1:2380"}, "URLs at which other members reach this one")
 	f.BoolVar(&cfg.SkipHashCheck, "skip-hash-check", false, "accept a file with a wrong checksum or without one, such as the store of a stopped member")
-	f.Uint64Var(&cfg.BumpRevision, "bump-revision", 0, "number to add to the revision")
-	markCompacted := f.Bool("mark-compacted", false, "mark all earlier revisions as compacted; requires --bump-revision")
+	f.Uint64Var(&cfg.BumpRevision, "bump-revision", datatool.DefaultBumpRevision, "number to add to the revision; with 0, old watches can miss changes")
+	f.BoolVar(&cfg.MarkCompacted, "mark-compacted", false, "also compact the history of the backup, which ends every old watch")
 	f.Uint64("initial-memory-map-size", 0, "accepted for compatibility with etcdutl, without effect")
 	return cli.Command{
 		Use:   "restore <filename or directory> --data-dir DIR",
@@ -49,9 +49,10 @@ A cluster that was restored from the end of another one continues its history, u
 A revision includes the changes of users, leases and limits until the next one.
 Several members need the same moment: give them a date with a time zone, or a revision before the last one.
 
-Clients of the old cluster may have seen later revisions than the backup has. To prevent revisions from going back, give
---bump-revision more than the number of missing revisions, and --mark-compacted to end old watches. The new cluster raises
-the epoch of fencing tokens, see coordctl epoch.
+The restore raises the revision by --bump-revision, and keeps the history. A watch that has seen a change which the backup
+lacks then ends as compacted, so its client reads the keys again. If clients have used a cluster that was restored after
+this backup was made, give a larger number than that restore did. All members need the same number, and the same release
+of coordctl. The new cluster also raises the epoch of fencing tokens, see coordctl epoch.
 
 To move a stopped etcd cluster to coordd, use coordctl convert.`,
 		Example: `  coordctl snapshot restore backup.db --data-dir /var/lib/coordd
@@ -59,12 +60,13 @@ To move a stopped etcd cluster to coordd, use coordctl convert.`,
   coordctl snapshot restore backup.db --data-dir /var/lib/coordd --name a --initial-cluster-token restored \
     --initial-advertise-peer-urls https://10.0.0.1:2380 \
     --initial-cluster a=https://10.0.0.1:2380,b=https://10.0.0.2:2380,c=https://10.0.0.3:2380
-  coordctl snapshot restore backup.db --data-dir /var/lib/coordd --bump-revision 1000000000 --mark-compacted`,
+  coordctl snapshot restore backup.db --data-dir /var/lib/coordd --bump-revision 2000000000   # a second restore of this backup`,
 		Offline: true,
 		Args:    oneFile,
 		Run: func(r cli.Request) error {
-			if *markCompacted != (cfg.BumpRevision > 0) {
-				return exit.BadArguments("give both --bump-revision and --mark-compacted, or neither")
+			cfg.KeepRevision = cfg.BumpRevision == 0
+			if cfg.KeepRevision && cfg.MarkCompacted {
+				return exit.BadArguments("--mark-compacted needs a raised revision: leave out --bump-revision 0, or --mark-compacted")
 			}
 			cfg.Snapshot = r.Args[0]
 			cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".coordd")
@@ -93,6 +95,10 @@ func restoreMember(r cli.Request, cfg datatool.RestoreConfig, at string, revisio
 	}
 	data.finish(r)
 	log.finish(r)
+	if !r.Changed("bump-revision") {
+		r.Notef("Raised the revision by %d, so that old watches notice the restore", cfg.BumpRevision)
+		r.Notef("If clients have used a cluster that was restored after this backup was made, restart them, or restore with a larger --bump-revision")
+	}
 	printNextSteps(r, cfg)
 	for _, seen := range (datatool.DataDir{Data: cfg.DataDir}).SightingsAside() {
 		r.Notef("Warning: %s. The restored cluster does not know that: if it starts while those machines are silent, there may be two clusters. "+

@@ -70,8 +70,8 @@ you set --command-timeout. With --require-current, or with --credentials and no 
 that is up to date.
 
 Otherwise a member that reaches no majority is saved too, with a warning about the age of its state. Whenever the file
-has a later revision than the saved member, its content is kept as FILE.revision-N. One that cannot be read is kept as
-FILE.unreadable.
+has a revision that the saved member lacks, as after a restore, its content is kept as FILE.revision-N. One that cannot be
+read is kept as FILE.unreadable.
 
 coordd and etcd 3.7 start on every backup. For a move to etcd 3.5 or 3.6, name that release with --for-etcd.`,
 		Example: `  coordctl snapshot save backup.db
@@ -148,7 +148,7 @@ func saveSnapshot(r cli.Request, path string, release kvcore.Release, requireCur
 			if statusErr != nil {
 				freshness.WarnOfAge(r, freshness.AnyMember, nil)
 			}
-			return keepNewer(r, path, file.Name(), status.GetHeader().GetRevision())
+			return keepNewer(r, path, file.Name())
 		})
 	})
 	return version, err

@@ -12,9 +12,8 @@ import (
 	"github.com/coordd/coordd/coordd/datatool"
 )
 
-// keepNewer gives the backup at path a second name if it may have a later revision than the received one, which is to replace
-// it. The member had the revision atLeast before it sent that, so the received file rarely has to be read.
-func keepNewer(r cli.Request, path, received string, atLeast int64) error {
+// keepNewer gives the backup at path a second name if it may have a revision that the received one lacks, which is to replace it.
+func keepNewer(r cli.Request, path, received string) error {
 	if isStream(path) {
 		return nil
 	}
@@ -22,14 +21,14 @@ func keepNewer(r cli.Request, path, received string, atLeast int64) error {
 	if unread, ok := errors.AsType[*fs.PathError](err); ok && !errors.Is(err, fs.ErrNotExist) {
 		return keepAs(r, path, ".unreadable", fmt.Sprintf("could not be read (%v), and may be newer", unread.Err))
 	}
-	if err != nil || existing.Revision <= atLeast { // a missing or damaged file is no backup
+	if err != nil { // a missing or damaged file is no backup
 		return nil
 	}
-	replacement, err := datatool.InspectSnapshot(received)
-	if err != nil || replacement.Revision >= existing.Revision {
+	isLost, err := datatool.LacksRevision(received, existing.Revision)
+	if err != nil || !isLost {
 		return err
 	}
-	return keepAs(r, path, fmt.Sprintf(".revision-%d", existing.Revision), fmt.Sprintf("had the later revision %d", existing.Revision))
+	return keepAs(r, path, fmt.Sprintf(".revision-%d", existing.Revision), fmt.Sprintf("had revision %d, which the member lacks", existing.Revision))
 }
 
 // keepAs keeps a file under its name with a suffix, and says why.

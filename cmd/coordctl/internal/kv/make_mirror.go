@@ -108,7 +108,8 @@ func (c *mirrorer) report(r cli.Request) {
 
 // copy copies the keys and then their changes. It leaves a member that has no leader, which would hide the changes.
 func (c *mirrorer) copy(r cli.Request) (err error) {
-	guard := guardAgainstRestore(r, cmp.Or(c.prefix, cli.OpenEnd))
+	firstKey := cmp.Or(c.prefix, cli.OpenEnd)
+	guard := guardAgainstRestore(r, firstKey)
 	defer guard.stop(nil)
 
 	copied := c.rev - 1
@@ -124,6 +125,7 @@ func (c *mirrorer) copy(r cli.Request) (err error) {
 		reason := errors.New("the watch has ended")
 		for changes := range mirror.NewSyncer(r.Client, c.prefix, copied).SyncUpdates(watching) {
 			guard.saw(changes.Header.GetRevision())
+			guard.checkCompacted(r, firstKey, changes.CompactRevision)
 			if err := changes.Err(); err != nil {
 				reason = err
 				break

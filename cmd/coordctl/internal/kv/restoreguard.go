@@ -20,8 +20,9 @@ const restoreCheckInterval = 10 * time.Second
 
 var errRestored = errors.New("the cluster was restored from a backup")
 
-// restoreGuard ends a watch after a restore. etcd's client would resume the watch at its old revision, and so skip all
-// changes until the restored store gets there. Nor does any event report the changes that the restore has undone.
+// restoreGuard ends a watch after a restore that has not raised the revision, or not far enough. etcd's client would resume
+// the watch at its old revision, and so skip all changes until the restored store gets there. Nor does any event report the
+// changes that the restore has undone.
 //
 // A restore stops all members and raises the epoch. An operator may also raise the epoch of a running cluster, so a new
 // epoch counts only if the client has lost its connections since the last check. For users who may not read the epoch,
@@ -75,6 +76,21 @@ func (g *restoreGuard) countOutages(conn *grpc.ClientConn) {
 func (g *restoreGuard) saw(revision int64) {
 	for known := g.reached.Load(); known < revision && !g.reached.CompareAndSwap(known, revision); {
 		known = g.reached.Load()
+	}
+}
+
+// checkCompacted notes a restore if that is why the server has ended a watch of key as compacted. Unlike a compaction, a restore
+// leaves the revisions before the reported one readable.
+func (g *restoreGuard) checkCompacted(r cli.Request, key string, compactRevision int64) {
+	if compactRevision == 0 {
+		return
+	}
+
+	err := r.Timed(func(r cli.Request) error {
+		return cli.ErrorOf(r.Get(r.Ctx, key, clientv3.WithRev(compactRevision-1), clientv3.WithCountOnly()))
+	})
+	if err == nil {
+		g.stop(errRestored)
 	}
 }
 

@@ -182,6 +182,7 @@ func (w *watch) printChanges(r cli.Request, guard *restoreGuard) (reason, err er
 	reason = errNoReason
 	for resp := range changes {
 		guard.saw(resp.Header.GetRevision())
+		guard.checkCompacted(r, w.keys.Key, resp.CompactRevision)
 		switch {
 		case guard.ctx.Err() != nil:
 			return reason, nil

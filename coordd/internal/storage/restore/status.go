@@ -75,6 +75,9 @@ func (status *Status) count(tx *bbolt.Tx) error {
 				return err
 			}
 			status.Revision = rev.Main
+			if len(v) == 0 { // the record of a raised revision is no key
+				return nil
+			}
 			var kv mvccpb.KeyValue
 			if err := proto.Unmarshal(v, &kv); err != nil {
 				return fmt.Errorf("record of revision %d.%d: %w", rev.Main, rev.Sub, err)

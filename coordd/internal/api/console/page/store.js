@@ -120,7 +120,12 @@ export async function* events(where, revision, filters, signal) {
   const request = {create_request: encoded({...where, start_revision: revision + 1, filters})};
   // The answer to the second request comes when there are no more events.
   for await (const answer of stream("v3/watch", [request, {progress_request: {}}], signal)) {
-    if (answer.canceled) throw new Error(answer.cancel_reason || "This part of the history has been compacted.");
+    if (answer.canceled) { // a revision that can still be read was skipped by a restore, and nothing happened there
+      await range({key: where.key, revision: Math.max(revision, 1), count_only: true}, signal).catch((error) => {
+        throw /compacted/.test(error.message) ? new Error("This part of the history has been compacted.") : error;
+      });
+      return yield* events(where, Number(answer.compact_revision) - 1, filters, signal);
+    }
     if (answer.created) continue;
     if (!answer.events) return;
     for (const {type, kv} of answer.events) {
