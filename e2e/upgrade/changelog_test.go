@@ -46,6 +46,8 @@ var changes = map[string]change{
 	"`locksmithctl serve` needs protection on the network":      {test: "TestServeNeedsProtectionOnTheNetwork"},
 	"`--client-cert-auth` needs a CA file":                      {test: "TestNameEtcdStartsAnOpenCluster"},
 	"Browsers need a known host name on every port without TLS": {test: "TestBrowserNeedsAKnownName"},
+
+	"A restore raises the revision": {test: "TestWatcherLearnsOfARestore"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
