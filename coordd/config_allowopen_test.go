@@ -108,7 +108,7 @@ func TestWhichSettingsMayFoundACluster(t *testing.T) {
 			}
 
 			wantOpenRefused(t, withNetworkPorts(t, cfg, c.onNetwork))
-			if exists, err := cfg.hasData(); exists || err != nil {
+			if exists, err := cfg.HasData(); exists || err != nil {
 				t.Errorf("the refused start has left data: %t, %v", exists, err)
 			}
 		})

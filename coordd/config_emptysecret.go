@@ -3,11 +3,8 @@ package coordd
 import (
 	"fmt"
 	"log/slog"
-	"os"
 
 	"github.com/coordd/coordd/coordd/internal/storage"
-	"github.com/coordd/coordd/coordd/internal/storage/disk"
-	"github.com/coordd/coordd/coordd/internal/storage/wal"
 )
 
 // An empty setting for the secret is usually a variable that a template has not filled, so it must not found or join an open
@@ -29,29 +26,13 @@ func (c *Config) checkEmptySecret() error {
 	if !c.missesSecret() {
 		return nil
 	}
-	switch exists, err := c.hasData(); {
+	switch exists, err := c.HasData(); {
 	case err != nil:
-		return c.layout().AdviseAccess(err)
+		return err
 	case !exists:
 		return c.emptySecretError()
 	}
 	return nil
-}
-
-// hasData reports whether the machine has the log of a member or the copy of an observer.
-func (c *Config) hasData() (bool, error) {
-	if c.observes() {
-		_, err := os.Stat(c.layout().Copies())
-		return err == nil && !c.inMemory(), nil
-	}
-	observer, err := c.layout().Observer(disk.OS())
-	if err != nil {
-		return false, err
-	}
-	if observer.Cluster != 0 {
-		return true, nil
-	}
-	return wal.Exists(disk.OS(), c.layout().Log())
 }
 
 // admitEmptySecret warns of the setting. It refuses data that have never served: they may be from the backup of a protected cluster.

@@ -128,7 +128,7 @@ Exit codes:
 	})
 	setUsage(cmd, bindFlags(cmd.Flags(), cfg))
 	bindIgnored(cmd.Flags(), ignoredMemberFlags())
-	cmd.AddCommand(newGatewayCommand(stderr), newProxyCommand(stderr), newCheckVariablesCommand())
+	cmd.AddCommand(newGatewayCommand(stderr), newProxyCommand(stderr), newCheckVariablesCommand(), newNoteMistakesCommand(), newCheckBackupCommand())
 	environment.AddAliases(cmd)
 	manpages.AddCommand(cmd)
 	help.Install(cmd, firstScreen)
@@ -159,6 +159,9 @@ func (cfg *settings) run(ctx context.Context, flags *pflag.FlagSet, stderr io.Wr
 	}
 	logs, err := cfg.log.open(stderr)
 	if err != nil {
+		return err
+	}
+	if err := cfg.checkMistakes(flags, logs.Logger); err != nil {
 		return err
 	}
 	warnUnused(logs, flags, unknown)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/cmd/internal/variables"
 	"github.com/coordd/coordd/locksmith/config"
 )
 
@@ -25,6 +27,24 @@ func newCheckVariablesCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			isSetting := func(name string) bool { return isMemberVariable(cmd.Root().Flags(), name) || isBackupVariable(name) }
 			return config.CheckUnitVariables(args[0], isSetting, os.Environ())
+		},
+	}
+}
+
+// newCheckBackupCommand returns the hidden command that refuses misspelled settings of coordd-backup.service, in its file and
+// among further names. The package and the playbook run it too, so that they do not stop a backup that could not start again.
+func newCheckBackupCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:    "__check-backup FILE [NAME...]",
+		Hidden: true,
+		Args:   cobra.MinimumNArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			settings := slices.DeleteFunc(variables.Listed(""), func(name string) bool { return !isBackupVariable(name) })
+			errs := []error{variables.CheckFile(args[0], settings)}
+			for _, name := range args[1:] {
+				errs = append(errs, variables.CheckName(name, settings))
+			}
+			return errors.Join(errs...)
 		},
 	}
 }

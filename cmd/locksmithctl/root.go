@@ -109,6 +109,11 @@ func (s *session) configure(cmd *cobra.Command, args, environ []string) error {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
 		return nil // the flags of the line to complete override the environment, and are not read yet
 	}
+	if isHolder(cmd) {
+		if err := s.checkHolderNames(args[0], environ); err != nil {
+			return err
+		}
+	}
 	for _, variable := range environ {
 		if due, ok := strings.CutPrefix(variable, "COORDD_DUE="); ok {
 			s.due = due

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -13,6 +14,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/cmd/internal/environment"
+	"github.com/coordd/coordd/cmd/internal/variables"
+	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/elected"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/render"
@@ -45,6 +49,11 @@ func isOfServices(cmd *cobra.Command) bool {
 	return cmd.HasParent() && cmd.Parent().Name() == "service"
 }
 
+// isHolder reports whether a command is that of lock-leader@ or lock-timer@.
+func isHolder(cmd *cobra.Command) bool {
+	return isOfServices(cmd) && slices.Contains([]string{"lead", "timer"}, cmd.Name())
+}
+
 // followServiceFiles makes a command use the store, the credentials and the name that lock-leader@ has for the unit in its first
 // argument. Flags and variables that choose a store or a login come first.
 func (s *session) followServiceFiles(environ []string) error {
@@ -58,12 +67,12 @@ func (s *session) followServiceFiles(environ []string) error {
 		return s.checkHolderVariables(unit, environ)
 	}
 	if !flags.Changed("endpoint") {
-		variables := elected.Variables(unit)
-		environ = slices.Concat(environ, variables)
-		if _, err := environment.Set(flags, variablePrefix, variables); err != nil { // those of lead are unknown to the others
+		ofFile := config.ControlVariables(elected.VariablesFile(unit))
+		environ = slices.Concat(environ, ofFile)
+		if _, err := environment.Set(flags, variablePrefix, ofFile); err != nil { // those of lead are unknown to the others
 			return err
 		}
-		for _, v := range variables {
+		for _, v := range ofFile {
 			if name, ok := strings.CutPrefix(v, variablePrefix+"NAME="); ok {
 				s.serviceName = cmp.Or(name, s.serviceName)
 			}
@@ -78,12 +87,27 @@ func (s *session) followServiceFiles(environ []string) error {
 // checkHolderVariables refuses to hold a lease for a unit unless all settings of its file are among the variables in effect.
 // Under another name, the service would run beside the leader.
 func (s *session) checkHolderVariables(unit string, environ []string) error {
-	if name := s.cmd.Name(); name != "lead" && name != "timer" {
+	if !isHolder(s.cmd) {
 		return nil
 	}
 
 	isSetting := func(name string) bool { return environment.Flag(s.cmd.Flags(), variablePrefix, name) != nil }
-	return elected.CheckVariables(unit, isSetting, environ)
+	return config.CheckUnitVariables(elected.VariablesFile(unit), isSetting, environ)
+}
+
+// checkHolderNames refuses to hold a lease for a unit if the name of its file, or a name in that file, is misspelled. The lost
+// setting may be the name of the election, or the store.
+func (s *session) checkHolderNames(unit string, environ []string) error {
+	path := elected.VariablesFile(unit)
+	if path == "" { // the command refuses the unit
+		return nil
+	}
+
+	unknown := variables.CheckFile(path, variables.Of(s.cmd.Flags(), variablePrefix))
+	if err := errors.Join(unknown, config.CheckFileName(path, environ)); err != nil {
+		return s.holderFailure(&advice.Error{Text: strings.ReplaceAll(err.Error(), "\n", "; ")})
+	}
+	return nil
 }
 
 var serviceListCommand = command{

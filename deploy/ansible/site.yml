@@ -41,7 +41,7 @@
         msg: No member has a store, but an earlier cluster has left files on {{ coordd_used | join(', ') }}. See docs/guides/restore.md.
       when: not coordd_has_store and coordd_used != []
 
-    # coordd ignores an unknown variable, but refuses an unknown flag. With --version, it starts no member.
+    # A member with data only warns of an unknown variable, but coordd always refuses an unknown flag. With --version, it starts no member.
     - name: Check the names and values of the member's settings
       ansible.builtin.command: coordd --version --{{ item.key | replace('COORDD_', '') | replace('_', '-') | lower }}={{ item.value | quote }}
       loop: "{{ coordd_settings | default({}) | dict2items | selectattr('key', 'match', 'COORDD_') }}"

@@ -43,6 +43,7 @@ func TestAnsibleSetup(t *testing.T) {
 	f.sh(f.a, `locksmithctl policy -o json | grep '"soak_seconds": 3600'; ! systemctl list-timers --all | grep locksmith-night`)
 	f.await(f.a, "locksmithctl plan | grep '3 waiting for a rollout'")
 	f.refuses("unknown flag: --zoen", "--limit", "b", "-e", "{coordd_settings: {COORDD_ZOEN: r1}}")
+	f.refuses("the nearest one is BACKUP_KEEP", "--limit", "a", "-e", "{coordd_backup_settings: {BACKUP_KEPP: 90d}}")
 	f.checkAddedHosts()
 	for _, args := range [][]string{nil, {"--check"}} {
 		if recap := f.play(args...); regexp.MustCompile(`changed=[^0]`).MatchString(recap) {

@@ -19,7 +19,7 @@ func TestScriptsSurviveSystemctl(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.NeedProgram(t, "unshare")
 	fakes := t.TempDir()
-	for name, status := range map[string]string{"systemctl": "1", "systemd-sysusers": "0", "systemd-tmpfiles": "0"} {
+	for name, status := range map[string]string{"systemctl": "1", "coordd": "0", "systemd-sysusers": "0", "systemd-tmpfiles": "0"} {
 		testenv.Must(t, os.WriteFile(filepath.Join(fakes, name), []byte("#!/bin/sh\nexit "+status), 0o755))
 	}
 	const run = `mount -t tmpfs tmpfs /run; mkdir -p /run/systemd/system; PATH=$0 /bin/sh deploy/packages/$1 2>&1 >/dev/null`
@@ -31,6 +31,29 @@ func TestScriptsSurviveSystemctl(t *testing.T) {
 		stderr := harness.RunInRoot(t, "unshare", "--mount", "sh", "-ec", run, fakes, call)
 		if strings.Count(stderr, "failed") != failures {
 			t.Errorf("%s prints %q, want %d failures", call, stderr, failures)
+		}
+	}
+}
+
+// TestUpgradeKeepsABackupWithAMisspelledSetting checks that the script restarts the backup only if that can start again.
+func TestUpgradeKeepsABackupWithAMisspelledSetting(t *testing.T) {
+	testenv.NeedRoot(t)
+	testenv.NeedProgram(t, "unshare")
+	fakes := t.TempDir()
+	testenv.Must(t, os.Symlink(testenv.Program(t, "coordd"), filepath.Join(fakes, "coordd")))
+	for name, script := range map[string]string{"systemctl": `echo systemctl "$@"`, "systemd-sysusers": "", "systemd-tmpfiles": ""} {
+		testenv.Must(t, os.WriteFile(filepath.Join(fakes, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755))
+	}
+
+	const run = `mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /etc; mkdir -p /run/systemd/system /etc/coordd
+		echo "$1" >/etc/coordd/backup.env; PATH=$0 /bin/sh deploy/packages/coordd.postinst configure 1.0 2>&1`
+	for setting, restarts := range map[string]bool{"BACKUP_KEEP=90d": true, "BACKUP_KEPP=90d": false} {
+		out := harness.RunInRoot(t, "unshare", "--mount", "sh", "-ec", run, fakes, setting)
+		if strings.Contains(out, "systemctl try-restart coordd-backup") != restarts {
+			t.Errorf("%s: the script prints %q, want a restart: %t", setting, out, restarts)
+		}
+		if strings.Contains(out, "backup.env:1: BACKUP_KEPP is not a setting") == restarts {
+			t.Errorf("%s: the script prints %q, want the mistake: %t", setting, out, !restarts)
 		}
 	}
 }

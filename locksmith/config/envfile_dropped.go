@@ -22,11 +22,7 @@ var (
 // not arrived in environ. systemd starts the program all the same, which then runs with a default. isSetting tells the program's
 // variables, in capitals, from other words. The errors quote no value, which may be a password.
 func CheckUnitVariables(path string, isSetting func(name string) bool, environ []string) error {
-	arrived := map[string]string{}
-	for _, variable := range environ {
-		name, value, _ := strings.Cut(variable, "=")
-		arrived[name] = value
-	}
+	arrived := valuesOf(environ)
 	if arrived["INVOCATION_ID"] == "" { // no unit has started this process
 		return nil
 	}

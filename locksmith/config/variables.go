@@ -72,6 +72,14 @@ var settingsByVariable = func() map[string]string {
 	return all
 }()
 
+// otherVariables are accepted, but set no setting.
+var otherVariables = []string{variableConfig, "LOCKSMITHD_DEBUG", "LOCKSMITHD_VERSION"}
+
+// IsVariable reports whether the agent accepts a variable.
+func IsVariable(name string) bool {
+	return settingsByVariable[name] != "" || slices.Contains(otherVariables, name)
+}
+
 // variables returns our variables: one layer for each file, and the environment as the last. An empty variable counts as
 // not set.
 func (d *decoder) variables(in *Input) (layers [][]variable) {
@@ -111,7 +119,7 @@ func (d *decoder) layer(variables []variable) {
 		setting := settingsByVariable[v.name]
 		before, again := chosen[setting]
 		switch {
-		case v.value == "", slices.Contains([]string{variableConfig, "LOCKSMITHD_DEBUG", "LOCKSMITHD_VERSION"}, v.name):
+		case v.value == "", slices.Contains(otherVariables, v.name):
 		case setting == "" && ofKubernetes().MatchString(v.name):
 			d.Warnings = append(d.Warnings, v.origin+" is ignored: it looks like a service variable of Kubernetes")
 		case setting == "":

@@ -3,7 +3,6 @@ package elected
 import (
 	"os"
 
-	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 )
 
@@ -24,20 +23,11 @@ func Credentials(unit string) string {
 	return dir
 }
 
-// Variables returns what the file of lock-leader@ and lock-timer@ sets for a unit, as NAME=value.
-func Variables(unit string) []string {
+// VariablesFile returns the file of variables that lock-leader@ and lock-timer@ read for a unit. For what is not the name of a
+// unit, it returns "", which reads as a missing file.
+func VariablesFile(unit string) string {
 	if !unitname.IsFull(unitname.Full(unit)) {
-		return nil
+		return ""
 	}
-	return config.ControlVariables(variablesFile(unit))
+	return settingsDir + DefaultName(unit) + ".env"
 }
-
-// CheckVariables returns an error if a setting in that file has not arrived in environ: see [config.CheckUnitVariables].
-func CheckVariables(unit string, isSetting func(name string) bool, environ []string) error {
-	if !unitname.IsFull(unitname.Full(unit)) {
-		return nil
-	}
-	return config.CheckUnitVariables(variablesFile(unit), isSetting, environ)
-}
-
-func variablesFile(unit string) string { return settingsDir + DefaultName(unit) + ".env" }

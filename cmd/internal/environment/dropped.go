@@ -9,8 +9,33 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// overridden is the annotation of a flag with the values that have lost. Each is followed by its variable or file.
+const overridden = "overridden"
+
+// Setting is a value for a flag, and the variable or file that has it.
+type Setting struct{ Value, By string }
+
+// Overridden returns the values for a flag that have no effect, because a source with precedence has set it.
+func Overridden(f *pflag.Flag) (lost []Setting) {
+	for pair := range slices.Chunk(f.Annotations[overridden], 2) {
+		value, err := input.Exact(pair[0])
+		if err != nil {
+			value = pair[0]
+		}
+		if value != "" { // it counts as unset
+			lost = append(lost, Setting{Value: value, By: pair[1]})
+		}
+	}
+	return lost
+}
+
 // NoteOverridden records that a variable or a file has a value for a flag that is set already.
 func NoteOverridden(f *pflag.Flag, text, by string) {
+	if f.Annotations == nil {
+		f.Annotations = map[string][]string{}
+	}
+	f.Annotations[overridden] = append(f.Annotations[overridden], text, by)
+
 	if v, ok := f.Value.(*typedValue); ok {
 		v.remember(text, by)
 	}

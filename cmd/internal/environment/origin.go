@@ -17,6 +17,14 @@ func SetBy(flags *pflag.FlagSet, name, value, by string) error {
 	return flags.SetAnnotation(name, origin, []string{by})
 }
 
+// Origin returns the variable or file that has set a flag. It returns "" for the command line, and for a default.
+func Origin(f *pflag.Flag) string {
+	if by := f.Annotations[origin]; by != nil {
+		return by[0]
+	}
+	return ""
+}
+
 // Origins says which variables and files have set the flags that a text names. It returns "" if all are from the command
 // line: people look for the cause there first.
 func Origins(flags *pflag.FlagSet, text string) string {
@@ -29,8 +37,8 @@ func Origins(flags *pflag.FlagSet, text string) string {
 	}
 	var found []string
 	flags.VisitAll(func(f *pflag.Flag) {
-		if by := f.Annotations[origin]; by != nil && named[f.Name] {
-			found = append(found, "--"+f.Name+" is set by "+by[0])
+		if by := Origin(f); by != "" && named[f.Name] {
+			found = append(found, "--"+f.Name+" is set by "+by)
 		}
 	})
 	return strings.Join(found, ", ")

@@ -1,4 +1,10 @@
 ---
+# This comes first, because a misspelled name would stay in the file, and keep the backup from starting.
+- name: Check the names of the backup's settings
+  ansible.builtin.command:
+    argv: "{{ ['coordd', '__check-backup', '/etc/coordd/backup.env'] + (coordd_backup_settings | default({}) | list) }}"
+  changed_when: false
+
 - name: Write the backup's settings
   ansible.builtin.lineinfile:
     path: /etc/coordd/backup.env
