@@ -48,6 +48,9 @@ var changes = map[string]change{
 	"Browsers need a known host name on every port without TLS": {test: "TestBrowserNeedsAKnownName"},
 
 	"A restore raises the revision": {test: "TestWatcherLearnsOfARestore"},
+
+	"A misspelled variable stops a start":       {test: "TestUnitsRefuseSettingsWithoutEffect"},
+	"A new member refuses two data directories": {test: "TestMistakesStopOnlyAMemberWithoutData"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
