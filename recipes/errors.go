@@ -83,8 +83,11 @@ var (
 	ErrRanInFuture = errors.New("recipes: the last run is recorded for a time in the future")
 	// ErrInterrupted is in the error of RunOnce if the job's context ended before the job returned. The run is not recorded.
 	ErrInterrupted = errors.New("interrupted")
-	// ErrScheduleDiffers is a warning, see SessionOptions.Warn: the job's last run had another schedule or time zone.
+	// ErrScheduleDiffers is a warning, see SessionOptions.Warn: the job's last run had another schedule. See also ErrZoneDiffers.
 	ErrScheduleDiffers = errors.New("recipes: the hosts of a job have different schedules")
+	// ErrZoneDiffers is the error of a run whose schedule names no time zone, and differs from that of the last run only in the
+	// zone. The run would repeat that one, so it is refused until the schedule of the last run is due again.
+	ErrZoneDiffers = errors.New("recipes: the hosts of a job have different time zones")
 	// ErrCancelled is why the context of a run ends after `coordctl jobs cancel`. The error of that run has both it and ErrInterrupted.
 	ErrCancelled = errors.New("the run was cancelled")
 	// ErrSuperseded is the error of JobStart.Lock if a start for a later due time has taken over the wait.

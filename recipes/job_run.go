@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/jobrecord"
 	"github.com/coordd/coordd/recipes/internal/keys"
@@ -70,16 +71,17 @@ func (h *Hold) RunOnce(
 }
 
 // RunScheduled is RunOnce for a due time of a schedule. The schedule is stored with the run, so ListJobs can tell when the job
-// is overdue. [JobStart] also chooses the due time.
+// is overdue. [JobStart] also chooses the due time. If the schedule names no time zone, the error can be ErrZoneDiffers.
 func (h *Hold) RunScheduled(ctx context.Context, s *schedule.Schedule, due time.Time, f func(context.Context) error) (ran bool, err error) {
-	return h.runIfDue(ctx, &runRequest{Request: jobrecord.Request{Due: due, Schedule: s.String()}}, f)
+	return h.runIfDue(ctx, &runRequest{Request: jobrecord.Request{Due: due, Schedule: s.String()}, schedule: s}, f)
 }
 
 // runRequest is a request with what only its caller needs to know.
 type runRequest struct {
 	jobrecord.Request
-	tolerance time.Duration // within which two scheduled times count as the same
-	recordBy  time.Time     // when to give up recording a finished run; zero if only contexts.ForRelease limits that
+	schedule  *schedule.Schedule // of Request.Schedule, or nil
+	tolerance time.Duration      // within which two scheduled times count as the same
+	recordBy  time.Time          // when to give up recording a finished run; zero if only contexts.ForRelease limits that
 
 	// readWithLock has the answers to jobrecord.RecordReads if the transaction that has granted the lock has made them.
 	readWithLock []*pb.ResponseOp
@@ -140,9 +142,6 @@ func (e *entry) beginIfDue(ctx context.Context, r *runRequest) (*jobrecord.Histo
 			return &begun, nil
 		}
 		history := record.SettledHistory(func(attempt string) bool { return attempt == e.attempt() })
-		if r.Schedule != "" && history.Schedule != "" && r.Schedule != history.Schedule {
-			warnOnce(e.session, fmt.Errorf("%w: %q last ran by %q, and this host has %q", ErrScheduleDiffers, e.name(), history.Schedule, r.Schedule))
-		}
 		if open := history.OpenTime(record.Last); r.TakesOpenTime && open.After(r.Due) && open.Before(time.Now()) {
 			r.Due = open.In(r.Due.Location())
 		}
@@ -150,9 +149,20 @@ func (e *entry) beginIfDue(ctx context.Context, r *runRequest) (*jobrecord.Histo
 		if history.IsReopened(record.Last) {
 			tolerance = 0
 		}
-		if due, err := isDue(record, r.Due, tolerance); !due {
+		due, err := isDue(record, r.Due, tolerance)
+		if err != nil {
 			return nil, err
 		}
+		if due {
+			if err := e.checkZone(r, history, record.Last); err != nil {
+				return nil, err
+			}
+		}
+		e.warnIfScheduleDiffers(r, history)
+		if !due {
+			return nil, nil
+		}
+
 		begun = history.Begun(r.Request, e.attempt())
 		applied, err := e.beginRun(ctx, record, r.Due, begun)
 		if err != nil {
@@ -161,6 +171,35 @@ func (e *entry) beginIfDue(ctx context.Context, r *runRequest) (*jobrecord.Histo
 		if applied {
 			return &begun, nil
 		}
+	}
+}
+
+// checkZone returns ErrZoneDiffers for a run that is due only because this host is in another time zone than that of the last
+// run. Once that schedule is due again, any host may run the job, so neither a dead host nor a change of the zone stops it.
+func (e *entry) checkZone(r *runRequest, h jobrecord.History, last time.Time) error {
+	if r.schedule == nil || last.IsZero() {
+		return nil
+	}
+	other := r.schedule.InOtherZone(h.Schedule)
+	if other == nil {
+		return nil
+	}
+
+	outlook := "is not due again"
+	if next := other.Next(last); !next.IsZero() {
+		if !next.After(time.Now()) || !next.After(r.Due) { // a start may be a little early for its due time
+			return nil
+		}
+		outlook = "is next due at " + input.FormatTime(next)
+	}
+	return fmt.Errorf("%w: %q last ran by %q, which %s, so it does not run here by %q; on each host, end the schedule with the same zone, as in %[3]q",
+		ErrZoneDiffers, e.name(), h.Schedule, outlook, r.Schedule)
+}
+
+func (e *entry) warnIfScheduleDiffers(r *runRequest, h jobrecord.History) {
+	haveSchedules := r.Schedule != "" && h.Schedule != ""
+	if haveSchedules && r.Schedule != h.Schedule {
+		warnOnce(e.session, fmt.Errorf("%w: %q last ran by %q, and this host has %q", ErrScheduleDiffers, e.name(), h.Schedule, r.Schedule))
 	}
 }
 

@@ -95,7 +95,10 @@ func (l *lock) checkLatestStart(ctx context.Context) error {
 // Run is Hold.RunScheduled for the due time that the start serves now, or for a later one that an earlier schedule has left open.
 // It passes that time to f, and returns it.
 func (s JobStart) Run(ctx context.Context, h *Hold, f func(context.Context, time.Time) error) (due time.Time, ran bool, err error) {
-	request := &runRequest{Request: jobrecord.Request{Due: s.Due(time.Now()), Schedule: s.Schedule.String(), Delay: s.Delay, TakesOpenTime: true}}
+	request := &runRequest{
+		Request:  jobrecord.Request{Due: s.Due(time.Now()), Schedule: s.Schedule.String(), Delay: s.Delay, TakesOpenTime: true},
+		schedule: s.Schedule,
+	}
 	ran, err = h.runIfDue(ctx, request, func(ctx context.Context) error { return f(ctx, request.Due) })
 	return request.Due, ran, err
 }
@@ -111,7 +114,9 @@ func (s JobStart) Announce(ctx context.Context, session *Session, name string) e
 			puts = append(puts, j.PutExtras(extras))
 		}
 		h := j.History
-		isChanged := h.Schedule != s.Schedule.String()
+		// Only a run moves a job to another host's time zone. Otherwise this host would pass the check for ErrZoneDiffers.
+		keepsZone := !j.Record.Last.IsZero() && s.Schedule.InOtherZone(h.Schedule) != nil
+		isChanged := h.Schedule != s.Schedule.String() && !keepsZone
 		if h.IsRunning() || (!isChanged && h.Delay == s.Delay) {
 			return puts, nil
 		}

@@ -23,6 +23,7 @@ import (
 type Schedule struct {
 	events   []event
 	warnings []string
+	local    *time.Location // the zone of expressions that name none; nil if all name one
 }
 
 // maxBytes limits the text of a schedule, because it is stored with each run.
@@ -48,6 +49,9 @@ func Parse(text string, local *time.Location) (*Schedule, error) {
 	}
 	p.checkZones(s.events)
 	s.warnings = p.warnings
+	if p.usesLocalZone {
+		s.local = local
+	}
 	return s, nil
 }
 

@@ -215,3 +215,24 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestInOtherZone(t *testing.T) {
+	for _, c := range []struct {
+		here, other string // this host is in Berlin
+		want        bool
+	}{
+		{"0 2 * * *", "*-*-* 02:00:00 UTC", true},
+		{"mon 2:00; 14:00 UTC", "*-*-* 14:00:00 UTC; Mon *-*-* 02:00:00 Asia/Tokyo", true},
+		{"0 2 * * *", "*-*-* 02:00:00 Europe/Berlin", false},
+		{"0 2 * * * Europe/Berlin", "*-*-* 02:00:00 UTC", false},
+		{"0 2 * * *", "*-*-* 03:00:00 UTC", false},
+		{"0 2 * * *", "Mon *-*-* 02:00:00 UTC", false},
+		{"0 2 * * *", "*-*-* 02:00:00", false},
+		{"0 2 * * *", "*-*-* 02:00:00 Mars/Olympus", false},
+		{"0 2 * * *", "", false},
+	} {
+		if got := parse(t, c.here).InOtherZone(c.other); (got != nil) != c.want {
+			t.Errorf("%q in the zone of %q is %v", c.here, c.other, got)
+		}
+	}
+}

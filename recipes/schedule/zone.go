@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,6 +72,33 @@ func zoneOf(rules *time.Location) zone {
 		}
 	}
 	return zone{rules: rules}
+}
+
+// InOtherZone is for coordd's own programs. It returns the schedule of another host, given its normal form, if s leaves its time
+// zone to the host and the two differ only in their zones. Otherwise it returns nil.
+func (s *Schedule) InOtherZone(text string) *Schedule {
+	if s.local == nil {
+		return nil
+	}
+
+	// If the other host has not found the name of its zone, nothing shows that it differs from this one.
+	other, err := Parse(text, s.local)
+	if err != nil || other.String() == s.String() {
+		return nil
+	}
+	if other.withoutZones() != s.withoutZones() {
+		return nil
+	}
+	return other
+}
+
+// withoutZones returns the normal form without the names of zones.
+func (s *Schedule) withoutZones() string {
+	bare := Schedule{events: slices.Clone(s.events)}
+	for i := range bare.events {
+		bare.events[i].zone.name = ""
+	}
+	return bare.String()
 }
 
 // seasons returns a day of this winter and one of this summer.

@@ -581,3 +581,33 @@ func TestDueTimeDuringARunIsServed(t *testing.T) {
 		}
 	})
 }
+
+func TestHostInAnotherZoneDoesNotRepeatTheJob(t *testing.T) {
+	inFleet(t, func(f *fleet) {
+		newYork := must.Get(time.LoadLocation("America/New_York"))
+		east, west := f.newHost(), f.newHost()
+		for _, h := range []*host{east, west} {
+			h.RunTime, h.Calendar = time.Second, "*-*-* 02:00:00"
+		}
+		fireInWest := func() {
+			west.With(func() { west.QueueStart(servicetest.ByTimer) })
+			job := &Job{Holder: west.Holder, Zone: newYork}
+			job.Ready = func() { west.With(west.StartService) }
+			must.Succeed(job.Run(f.Context()))
+		}
+
+		time.Sleep(2 * time.Hour)
+		east.fire(servicetest.ByTimer)
+		must.Succeed((&Job{Holder: west.Holder, Zone: newYork}).Run(f.Context())) // a boot announces the schedule
+		time.Sleep(5 * time.Hour)
+		fireInWest()
+		f.wantRuns("02:00 succeeded")
+		if west.Starts() != 0 || !west.HasReported("OnCalendar=") {
+			t.Errorf("the host in the west reports %q, want a skip with advice", west.Reports)
+		}
+
+		time.Sleep(24 * time.Hour) // the other host is gone
+		fireInWest()
+		f.wantRuns("07:00 succeeded, 02:00 succeeded")
+	})
+}

@@ -98,6 +98,8 @@ func (j *Job) runIfDue(ctx context.Context, hold *recipes.Hold, start recipes.Jo
 	case interrupted != nil:
 		j.report(fmt.Sprintf("%s was interrupted, so the next machine repeats it: %v. To prevent that: coordctl jobs cancel %s", run, interrupted, name))
 		return interrupted
+	case errors.Is(err, recipes.ErrZoneDiffers): // the job runs elsewhere, and a failed unit could make this machine count as down
+		j.report(fmt.Sprintf("skipped: %v, in the timer's OnCalendar=", err))
 	case err != nil && (!ran || result == nil):
 		return err
 	case due.IsZero():
