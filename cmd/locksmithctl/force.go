@@ -10,8 +10,8 @@ import (
 // onlyOnCommandLine is the annotation of a flag that has no environment variable.
 const onlyOnCommandLine = "only-on-command-line"
 
-// addForce adds the --force of a command that takes a machine down. It holds for one call. As a variable it would stay in a
-// profile or a unit, and turn the protection off for good.
+// addForce adds the --force of a command that takes a machine down, or ends a pause. It holds for one call. As a variable it
+// would stay in a profile or a unit, and turn the protection off for good.
 func addForce(f *pflag.FlagSet, usage string) *bool {
 	force := f.Bool("force", false, usage)
 	_ = f.SetAnnotation("force", onlyOnCommandLine, []string{"true"}) // the flag exists

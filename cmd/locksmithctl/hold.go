@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/advice"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/operator/render"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -34,7 +35,8 @@ func holdCommand(f *pflag.FlagSet) command {
 		Short: "Keep one machine from rebooting for some time",
 		Long: `hold gives a machine no slot until --for has passed, or until 'unhold': not for a reboot, a restart,
 'lock' or 'reboot'. Other machines pass it, but later stages wait for it. An agent that holds a slot and has
-not yet asked logind undrains its machine and releases the slot. A second hold replaces the first, with a warning.
+not yet asked logind undrains its machine and releases the slot. A second hold replaces the first, with a
+warning, but is refused if it would end earlier, even with --force. To shorten a hold, run 'unhold' first.
 The hold is part of the group's policy: a machine that moves to another group needs a hold there.
 
 Without a machine, hold lists the holds of the group.`,
@@ -55,6 +57,10 @@ Without a machine, hold lists the holds of the group.`,
 			held, err := r.actions().Hold(r.Ctx, r.Args[0], length, reason, force)
 			if unknown, ok := errors.AsType[*plan.NameError](err); ok && unknown.Found == 0 {
 				return result{}, &advice.Error{Text: err.Error(), Hint: "Check --group. For the id of a FleetLock client, add --force."}
+			}
+			if errors.Is(err, operator.ErrShorterHold) {
+				hint := "That hold stays. To end it, so that you can set a shorter one, run: " + r.otherCommand("unhold", r.Args[0])
+				return result{}, &advice.Error{Text: line.Printable(err.Error()), Hint: hint}
 			}
 			if err != nil {
 				return result{}, err

@@ -32,7 +32,7 @@ func TestScripts(t *testing.T) { runScripts(t, "testdata/*.txtar", coorddtest.St
 // TestScriptsAlone runs the scripts that need a separate store.
 func TestScriptsAlone(t *testing.T) {
 	testenv.Long(t)
-	for _, name := range []string{"agent", "claimids", "claims", "damage", "dryrun", "forget", "full", "groups", "hosts", "member", "missing", "pausecluster", "reasons", "restartlock", "rollout", "schedule", "typed", "update"} {
+	for _, name := range []string{"agent", "claimids", "claims", "damage", "dryrun", "forget", "full", "groups", "hosts", "member", "missing", "pausecluster", "pausetwice", "reasons", "restartlock", "rollout", "schedule", "stops", "typed", "update"} {
 		t.Run(name, func(t *testing.T) { runScripts(t, "testdata/alone/"+name+".txtar", coorddtest.Start(t)) })
 	}
 }

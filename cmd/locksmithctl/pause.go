@@ -1,10 +1,14 @@
 package main
 
 import (
+	"errors"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/locksmith/advice"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -20,7 +24,8 @@ func pauseCommand(f *pflag.FlagSet) command {
 has not yet asked logind undrains its machine and releases the slot. All waiting machines show the reason.
 Other holders continue, and so do other groups unless you give --cluster; pause names both.
 
-If there is a pause already, pause warns of it and keeps its reason after yours. One resume ends both.`,
+Without --group, if the group has no machines and other groups continue, pause pauses it but exits with 1.
+If there is a pause already, pause warns of it and keeps its reason after yours. Only 'resume --force' ends both.`,
 		Example: `  locksmithctl pause --reason 'the new kernel does not boot'
   locksmithctl pause --cluster --reason 'network maintenance'`,
 		Doing: "pausing",
@@ -31,6 +36,9 @@ If there is a pause already, pause warns of it and keeps its reason after yours.
 				return result{}, &failure{text: "--reason is required, such as --reason 'the new kernel does not boot'."}
 			}
 			paused, err := r.actions().Pause(r.Ctx, cluster, reason)
+			if unused, ok := errors.AsType[*operator.UnusedGroupError](err); ok {
+				return result{}, r.adviseOnUnusedGroup(unused)
+			}
 			if err != nil {
 				return result{}, err
 			}
@@ -41,24 +49,47 @@ If there is a pause already, pause warns of it and keeps its reason after yours.
 	}
 }
 
+// adviseOnUnusedGroup says how to pause the machines that the operator has probably meant.
+func (r request) adviseOnUnusedGroup(unused *operator.UnusedGroupError) error {
+	hint := "To pause one of them, run: " + r.commandFor(unused.Others[0]) +
+		"\nTo pause all groups, run: " + line.Printable("locksmithctl "+r.commandLine()+" --cluster")
+	if r.dryRun {
+		return &advice.Error{Text: "this dry run has changed nothing; otherwise " + line.Printable(unused.Error()), Hint: hint}
+	}
+	return &advice.Error{Text: line.Printable(unused.Error()), Hint: hint + "\nTo undo this pause, run: " + r.otherCommand("resume")}
+}
+
+const resumeForceUsage = "end a pause that has joined another, and so end both"
+
+// adviseOnJoinedPause says how to end a joined pause. It returns other errors unchanged.
+func (r request) adviseOnJoinedPause(err error) error {
+	if !errors.Is(err, operator.ErrJoinedPause) {
+		return err
+	}
+	return &advice.Error{Text: line.Printable(err.Error()), Hint: "If none of these reasons applies any more, repeat the command with --force."}
+}
+
 func resumeCommand(f *pflag.FlagSet) command {
 	var cluster bool
 	f.BoolVar(&cluster, "cluster", false, "end the pause of the whole cluster; pauses of single groups remain")
+	force := addForce(f, resumeForceUsage)
 	return command{
 		Use:   "resume",
 		Short: "Allow reboots again",
 		Long: `resume ends a pause, started by an operator or by the circuit breaker. It also resets the breaker's
 count of failed returns. Machines that are not healthy after their reboot keep their slots: see
-plan.`,
+plan.
+
+If a second pause has joined the first, resume shows both reasons and changes nothing. --force ends both.`,
 		Example: `  locksmithctl resume
   locksmithctl resume --cluster`,
 		Doing: "resuming",
 		Needs: needsOperatorIf(func() bool { return cluster }),
 		Args:  cobra.NoArgs,
 		Ask: func(r request) (result, error) {
-			was, err := r.actions().Resume(r.Ctx, cluster)
+			was, err := r.actions().Resume(r.Ctx, cluster, *force)
 			if err != nil {
-				return result{}, err
+				return result{}, r.adviseOnJoinedPause(err)
 			}
 
 			r.noteEndedPause(was.Pause)

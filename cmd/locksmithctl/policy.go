@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/operator/render"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
@@ -89,7 +91,8 @@ still counts as down without its slot, until it returns or is forgotten.
 With --rollouts-only, machines reboot on your word. 'locksmithctl plan' shows which need a reboot, why
 and since when, and 'locksmithctl rollout start --needed' reboots them.
 
---window and --blackout replace the whole list; none empties it. A reboot needs both the group's window
+--window and --blackout replace the whole list; none empties it. Any other list of blackouts is refused
+if it drops or shortens one that has not ended. A reboot needs both the group's window
 and the machine's own. They and --pause-between also bind restarts and FleetLock clients, but not 'lock'
 and 'reboot'. The days are as in locksmithd's settings, and the time zone is required:
   --window '23:30 1h UTC' --window 'Mon..Fri 02:00 3h Europe/Berlin' --window 'first sat 02:00 6h UTC'
@@ -111,6 +114,9 @@ and 'reboot'. The days are as in locksmithd's settings, and the time zone is req
 				r.sayPeriods(applySchedule)
 			}
 			p, err := r.actions().ChangePolicy(r.Ctx, cluster, change)
+			if dropped, ok := errors.AsType[*operator.DroppedBlackoutsError](err); ok {
+				return result{}, r.adviseOnBlackouts(dropped)
+			}
 			if err != nil {
 				return result{}, err
 			}

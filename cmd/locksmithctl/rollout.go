@@ -41,7 +41,7 @@ Without an ID, a command means the rollout that is not over, or else the newest.
   locksmithctl rollout status`,
 	Sub: []command{
 		withFlags(rolloutStartCommand), withFlags(rolloutStatusCommand), withFlags(rolloutWaitCommand), withFlags(rolloutListCommand),
-		withFlags(rolloutPauseCommand), rolloutResumeCommand, withFlags(rolloutCancelCommand),
+		withFlags(rolloutPauseCommand), withFlags(rolloutResumeCommand), withFlags(rolloutCancelCommand),
 		withFlags(rolloutRetryCommand), withFlags(rolloutSkipCommand),
 	},
 	Needs: needsOperator,

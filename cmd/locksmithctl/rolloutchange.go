@@ -20,7 +20,7 @@ func rolloutPauseCommand(f *pflag.FlagSet) command {
 The machines of a reboot rollout do not reboot for their own updates either. If the rollout expires meanwhile, that
 lasts until 'rollout cancel'. pause names what reboots anyway. To stop all reboots of a group, use 'locksmithctl pause'.
 
-If the rollout is paused already, pause warns of it and keeps that reason after yours. One resume ends both.`,
+If the rollout is paused already, pause warns of it and keeps that reason after yours. Only 'rollout resume --force' ends both.`,
 		Example: `  locksmithctl rollout pause --reason 'the error rate is rising'`,
 		Doing:   "pausing the rollout",
 		Args:    cobra.MaximumNArgs(1),
@@ -40,33 +40,38 @@ If the rollout is paused already, pause warns of it and keeps that reason after 
 	}
 }
 
-var rolloutResumeCommand = command{
-	Use:     "resume [ID]",
-	Short:   "End the pause of a rollout",
-	Long:    `resume ends 'rollout pause'. A pause of the group, as by the circuit breaker, ends with 'locksmithctl resume'.`,
-	Example: `  locksmithctl rollout resume`,
-	Doing:   "resuming the rollout",
-	Args:    cobra.MaximumNArgs(1),
-	Ask: func(r request) (result, error) {
-		record, err := r.chooseRollout(r.arg(0))
-		if err != nil {
-			return result{}, err
-		}
-		if record.Paused == nil {
-			const notPaused = "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group %[2]s\n"
-			return say(record, notPaused, record.ID, input.ShellWord(record.Group)), nil
-		}
+func rolloutResumeCommand(f *pflag.FlagSet) command {
+	force := addForce(f, resumeForceUsage)
+	return command{
+		Use:   "resume [ID]",
+		Short: "End the pause of a rollout",
+		Long: `resume ends 'rollout pause'. A pause of the group, as by the circuit breaker, ends with 'locksmithctl resume'.
 
-		actions := r.actions()
-		actions.Seen.Since = &record.Paused.At
-		resumed, err := actions.ResumeRollout(r.Ctx, record.ID)
-		if err != nil {
-			return result{}, err
-		}
+If a second pause has joined the first, resume shows both reasons and changes nothing. --force ends both.`,
+		Example: `  locksmithctl rollout resume`,
+		Doing:   "resuming the rollout",
+		Args:    cobra.MaximumNArgs(1),
+		Ask: func(r request) (result, error) {
+			record, err := r.chooseRollout(r.arg(0))
+			if err != nil {
+				return result{}, err
+			}
+			if record.Paused == nil {
+				const notPaused = "Rollout %s of group %s is not paused. A pause of the group ends with: locksmithctl resume --group %[2]s\n"
+				return say(record, notPaused, record.ID, input.ShellWord(record.Group)), nil
+			}
 
-		r.noteEndedPause(record.Pause())
-		return r.did(resumed, "Would resume", "Resumed", rolloutName(record)+"."), nil
-	},
+			actions := r.actions()
+			actions.Seen.Since = &record.Paused.At
+			resumed, err := actions.ResumeRollout(r.Ctx, record.ID, *force)
+			if err != nil {
+				return result{}, r.adviseOnJoinedPause(err)
+			}
+
+			r.noteEndedPause(record.Pause())
+			return r.did(resumed, "Would resume", "Resumed", rolloutName(record)+"."), nil
+		},
+	}
 }
 
 func rolloutCancelCommand(f *pflag.FlagSet) command {

@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -49,5 +52,17 @@ func (s *session) sayPeriods(apply func(*slots.Schedule) bool) {
 	apply(&given)
 	for _, period := range given.Periods(time.Now()) {
 		fmt.Fprintf(s.cmd.ErrOrStderr(), "Understood: %s.\n", period)
+	}
+}
+
+// adviseOnBlackouts says how to keep the blackouts that a list would drop, and how to remove them.
+func (s *session) adviseOnBlackouts(dropped *operator.DroppedBlackoutsError) error {
+	keep := s.commandFor(s.groupName())
+	for _, blackout := range dropped.Blackouts {
+		keep += " --blackout " + line.Printable(input.ShellWord(blackout))
+	}
+	return &advice.Error{
+		Text: line.Printable(dropped.Error()),
+		Hint: "To keep them, run: " + keep + "\nTo remove all blackouts first, run: " + s.otherCommand("policy") + " --blackout none",
 	}
 }

@@ -111,7 +111,7 @@ func (s *session) reports() *report.Reader {
 
 // actions returns the changes that the caller can make to the session's group.
 func (s *session) actions() *operator.Actions {
-	return &operator.Actions{Reports: s.reports(), Group: s.group, By: caller()}
+	return &operator.Actions{Reports: s.reports(), Group: s.group, By: caller(), IsGroupNamed: s.groupFlag != ""}
 }
 
 // connectedMachine returns this machine, ready to take a slot of the session's group.

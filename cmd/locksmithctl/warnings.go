@@ -10,10 +10,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/coordd/coordd/cmd/internal/logging"
-	"github.com/coordd/coordd/locksmith/fleetlock"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/restart"
-	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes"
 )
 
@@ -63,7 +62,7 @@ func (s *session) warnIfEmpty() {
 	defer cancel()
 	if restart.IsGroup(s.group.Name()) {
 		s.warnIfNeverRestarted(ctx)
-	} else if s.isUnused(ctx) {
+	} else if isUnused, _ := report.IsUnused(ctx, s.group); isUnused {
 		s.warnOfNoMachines(ctx)
 	}
 }
@@ -76,24 +75,6 @@ func (s *session) warnIfNeverRestarted(ctx context.Context) {
 	if warning := restart.UnusedWarning(ctx, s.group); warning != "" {
 		s.warn("%s", warning)
 	}
-}
-
-// isUnused reports whether the store has answered that neither agents nor FleetLock clients use the group.
-func (s *session) isUnused(ctx context.Context) bool {
-	hasMachines, err := s.group.HasMachines(ctx)
-	if err != nil || hasMachines {
-		return false
-	}
-
-	// The store lists a FleetLock client only while it holds a slot, so look for its traces.
-	const recentEvents = 100
-	isFleetLockGrant := func(e slots.Event) bool { return e.Kind == slots.Granted && e.By == fleetlock.TakenBy }
-	events, err := s.group.History(ctx, recentEvents)
-	if err != nil || slices.ContainsFunc(events, isFleetLockGrant) {
-		return false
-	}
-	refused, err := s.group.RefusedClients(ctx, time.Now())
-	return err == nil && len(refused) == 0
 }
 
 // warnOfNoMachines says that the group has no machines, and which groups have some.

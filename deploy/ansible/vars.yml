@@ -54,6 +54,7 @@ coordd_inputs:
   - locksmith_package
   # Flags of locksmithctl policy for each group, such as {default: --soak 1h, web: --max 2 --rollouts-only=false}. Set it under
   # "all". Each group begins with --rollouts-only, and without a soak time. A flag that you delete keeps its last value.
+  # The run fails if a list of --blackout flags drops a blackout that has not ended. To remove one, first run with --blackout none.
   - locksmith_policies
   # The agent's settings, except strategy, store.endpoints and store.prefix. They are added to locksmith_defaults above.
   - locksmith_settings

@@ -59,12 +59,26 @@ func TestRebootsChangeMeanwhile(t *testing.T) {
 
 		p.press("Resume" + scope.suffix)
 		p.await(`document.querySelector("dialog")?.innerText.includes("a flood")`)
-		p.meanwhile("resume", `{`+scope.field+`}`)
+		p.meanwhile("resume", `{`+scope.field+`,"force":true}`)
 		p.meanwhile("pause", `{`+scope.field+`,"reason":"a bad kernel"}`)
 		p.givesUp("Resume", "a bad kernel")
 		p.await(showsPause, "a bad kernel")
 		p.press("Resume" + scope.suffix)
 		p.confirm("Resume")
+
+		// Two pauses end only after a second question.
+		p.press("Pause" + scope.suffix)
+		p.meanwhile("pause", `{`+scope.field+`,"reason":"a storm"}`)
+		p.fill("reason", "a fire")
+		p.confirm("Pause")
+		p.await(showsPause, "a fire; also paused by")
+		for _, answer := range []string{"Cancel", "End all"} {
+			p.press("Resume" + scope.suffix)
+			p.confirm("Resume")
+			p.await(`/more than one pause.*a fire.*a storm/s.test(document.querySelector("dialog")?.innerText)`)
+			p.confirm(answer)
+		}
+		p.await("!"+showsPause, "a fire")
 	}
 
 	p.press("Set the limit…")
@@ -112,7 +126,7 @@ func TestRolloutChangesMeanwhile(t *testing.T) {
 	p.confirm("Pause")
 	p.await(`document.querySelector("main .panel").innerText.includes("a flood; also paused by")`)
 	p.press("Resume…")
-	p.meanwhile("rollout/resume", `{}`)
+	p.meanwhile("rollout/resume", `{"force":true}`)
 	p.meanwhile("rollout/pause", `{"reason":"a bad kernel"}`)
 	p.givesUp("Resume", "a bad kernel")
 
@@ -125,6 +139,14 @@ func TestRolloutChangesMeanwhile(t *testing.T) {
 	p.meanwhile("rollout/pause", `{"reason":"nothing may reboot"}`)
 	p.fill("reason", "not needed")
 	p.givesUp("Cancel the rollout", "has paused or resumed")
+
+	p.await(`document.querySelector("main .panel").innerText.includes("nothing may reboot; also paused by")`)
+	p.press("Resume…")
+	p.confirm("Resume")
+	p.confirm("End all")
+	p.press("Pause…")
+	p.fill("reason", "a break")
+	p.confirm("Pause")
 
 	g.backdate(time.Now().Add(-10 * time.Minute))
 	g.flush()

@@ -21,6 +21,8 @@ type Actions struct {
 	Group   *slots.Group // the actions on rollouts do not use it
 	By      string       // who acts, for the history
 	Seen    Seen         // what they based the action on
+
+	IsGroupNamed bool // they have chosen Group, and not left it to a default
 }
 
 // Remarks accompany the result of an action. An action does not fail if the store withholds the facts for a remark.

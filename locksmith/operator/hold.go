@@ -16,7 +16,8 @@ type Held struct {
 	Remarks
 }
 
-// Hold gives a machine no slot for some time. For name, force and the errors, see [plan.FindMachine].
+// Hold gives a machine no slot for some time. For name, force and their errors, see [plan.FindMachine]. Hold returns
+// [ErrShorterHold] if the machine has a hold that ends later, even with force.
 func (a *Actions) Hold(ctx context.Context, name string, length time.Duration, reason string, force bool) (*Held, error) {
 	now := time.Now().UTC()
 	m, err := plan.FindMachine(ctx, a.Group, name, force, now)
@@ -27,7 +28,7 @@ func (a *Actions) Hold(ctx context.Context, name string, length time.Duration, r
 	var earlier *slots.MachineHold
 	err = a.Group.PutOnHold(ctx, hold, func(current slots.Terms) error {
 		earlier = current.Schedule.HoldOf(hold.ID, now)
-		return a.Seen.checkHoldToReplace(earlier, &hold)
+		return checkHoldIsNotShortened(&current.Schedule, &hold)
 	})
 	if err != nil {
 		return nil, err

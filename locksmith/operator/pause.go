@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -15,7 +16,18 @@ type Paused struct {
 	report.Caveats
 }
 
+// UnusedGroupError says that a pause is stored, but stops no machine, although the operator has not chosen its group.
+type UnusedGroupError struct {
+	Group  string
+	Others []string // whose machines may still reboot
+}
+
+func (e *UnusedGroupError) Error() string {
+	return "group " + e.Group + " is paused, but it has no machines. These groups continue rebooting: " + line.Few(e.Others, ", ", maxNames)
+}
+
 // Pause stops the grants of the group, or of the cluster. It reads the fleet only afterwards, so as not to delay the pause.
+// After an [*UnusedGroupError], the pause is in effect nevertheless.
 func (a *Actions) Pause(ctx context.Context, cluster bool, reason string) (*Paused, error) {
 	pause := slots.Pause{By: a.By, Reason: reason, Since: time.Now().UTC()}
 	var earlier *slots.Pause
@@ -32,6 +44,14 @@ func (a *Actions) Pause(ctx context.Context, cluster bool, reason string) (*Paus
 		group = ""
 	}
 	result := &Paused{Pause: pause.Join(earlier), Caveats: a.Reports.PauseCaveats(ctx, group)}
+	if others := result.Unaffected.Groups; len(others) > 0 && !a.IsGroupNamed {
+		isUnused, err := report.IsUnused(ctx, a.Group)
+		result.Doubt(err)
+		if isUnused {
+			return nil, &UnusedGroupError{Group: group, Others: others}
+		}
+	}
+
 	result.Warnings = append(joinWarnings(earlier), result.Warnings...)
 	return result, nil
 }
@@ -41,7 +61,7 @@ func joinWarnings(earlier *slots.Pause) []string {
 	if earlier == nil {
 		return nil
 	}
-	return []string{"it was already paused " + earlier.Origin() + ". That reason is kept, and one resume ends both pauses"}
+	return []string{"it was already paused " + earlier.Origin() + ". That reason is kept, so a resume must now be forced, and ends both pauses"}
 }
 
 // Resumed is the standing of a group or of the cluster before a resume.
@@ -53,8 +73,9 @@ type Resumed struct {
 // HasEffect reports whether there was a pause or a count of failures to end.
 func (r *Resumed) HasEffect() bool { return r.Pause != nil || r.Failures > 0 }
 
-// Resume ends a pause, and resets the circuit breaker. Its notes name the pauses that remain.
-func (a *Actions) Resume(ctx context.Context, cluster bool) (*Resumed, error) {
+// Resume ends a pause, and resets the circuit breaker. Its notes name the pauses that remain. Without force, it returns
+// [ErrJoinedPause] for a pause that stands for several.
+func (a *Actions) Resume(ctx context.Context, cluster, force bool) (*Resumed, error) {
 	terms, err := a.scope(cluster).Terms(ctx)
 	if err != nil {
 		return nil, err
@@ -68,7 +89,10 @@ func (a *Actions) Resume(ctx context.Context, cluster bool) (*Resumed, error) {
 
 	if result.HasEffect() || since != nil {
 		err := a.scope(cluster).Resume(ctx, a.By, time.Now(), func(current slots.Terms) error {
-			return checkSamePause(since, current.Standing.Pause)
+			if err := checkSamePause(since, current.Standing.Pause); err != nil {
+				return err
+			}
+			return checkSinglePause(current.Standing.Pause, force)
 		})
 		if err != nil {
 			return nil, err

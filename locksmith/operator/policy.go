@@ -22,7 +22,7 @@ type Policy struct {
 }
 
 // ChangePolicy returns the policy of the group, or of the cluster, after a change. change reports whether it sets
-// anything, and may be called several times.
+// anything, and may be called several times. For a new list of blackouts, see [DroppedBlackoutsError].
 func (a *Actions) ChangePolicy(ctx context.Context, cluster bool, change func(*slots.Policy, *slots.Schedule) bool) (*Policy, error) {
 	terms, err := a.scope(cluster).Terms(ctx)
 	if err != nil {
@@ -31,7 +31,12 @@ func (a *Actions) ChangePolicy(ctx context.Context, cluster bool, change func(*s
 	old := terms
 	setsAnything := change(&terms.Policy, &terms.Schedule)
 	if setsAnything {
-		old, terms, err = a.scope(cluster).ChangeTerms(ctx, func(p *slots.Policy, s *slots.Schedule) { change(p, s) })
+		keepsBlackouts := func(current slots.Terms) error {
+			wanted := current.Schedule
+			change(&slots.Policy{}, &wanted)
+			return checkBlackoutsAreKept(&current.Schedule, &wanted, time.Now())
+		}
+		old, terms, err = a.scope(cluster).ChangeTerms(ctx, func(p *slots.Policy, s *slots.Schedule) { change(p, s) }, keepsBlackouts)
 		if err != nil {
 			return nil, err
 		}

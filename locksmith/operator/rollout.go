@@ -44,7 +44,8 @@ func (a *Actions) PauseRollout(ctx context.Context, id, reason string) (*Stopped
 }
 
 // ResumeRollout is [rollout.Store.Resume]. It ends only the pause that the operator saw, or else the first one that it finds.
-func (a *Actions) ResumeRollout(ctx context.Context, id string) (*rollout.Rollout, error) {
+// force is as in [Actions.Resume].
+func (a *Actions) ResumeRollout(ctx context.Context, id string, force bool) (*rollout.Rollout, error) {
 	since := a.Seen.Since
 	return a.Reports.Store().Resume(ctx, id, time.Now(), func(current *rollout.Rollout) error {
 		if current.Paused == nil { // perhaps by a commit whose answer was lost
@@ -53,7 +54,10 @@ func (a *Actions) ResumeRollout(ctx context.Context, id string) (*rollout.Rollou
 		if since == nil {
 			since = &current.Paused.At
 		}
-		return checkSamePause(since, current.Pause())
+		if err := checkSamePause(since, current.Pause()); err != nil {
+			return err
+		}
+		return checkSinglePause(current.Pause(), force)
 	})
 }
 

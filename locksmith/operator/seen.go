@@ -12,9 +12,8 @@ import (
 //
 // A pause has no such condition, because it must never fail for that reason: see [slots.Pause.Join].
 type Seen struct {
-	Since  *time.Time // of the pause or the hold to end
-	Max    *int       // the limit to change
-	NoHold bool       // the machine to hold had no hold. One that ends earlier than the new one is replaced nevertheless
+	Since *time.Time // of the pause or the hold to end
+	Max   *int       // the limit to change
 }
 
 // ChangedError says that an action was refused because somebody else was faster.
@@ -52,17 +51,6 @@ func (s Seen) checkHoldToEnd(current *slots.MachineHold) error {
 		return changed("this hold has already ended")
 	case !s.Since.Equal(current.Since):
 		return changed("%s has a newer hold: it is %s", current.Name(), current)
-	}
-	return nil
-}
-
-// checkHoldToReplace refuses to shorten a hold that was not seen. current may be nil.
-func (s Seen) checkHoldToReplace(current, wanted *slots.MachineHold) error {
-	if !s.NoHold || current == nil {
-		return nil
-	}
-	if current.Until.After(wanted.Until) {
-		return changed("%s already has a longer hold: it is %s", current.Name(), current)
 	}
 	return nil
 }

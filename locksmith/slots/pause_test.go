@@ -66,3 +66,38 @@ func TestCheckHoldsAtTheCommit(t *testing.T) {
 		t.Error("the later pause has ended")
 	}
 }
+
+func TestIsJoined(t *testing.T) {
+	storm := Pause{By: "ann", Reason: "a storm"}
+	both := Pause{By: "bob", Reason: "a flood"}.Join(&storm)
+	for name, c := range map[string]struct {
+		pause Pause
+		want  bool
+	}{
+		"one pause":               {storm, false},
+		"a repeated command":      {storm.Join(&storm), false},
+		"a reason with the words": {Pause{By: "ann", Reason: "db is also paused by bob"}, false},
+		"two people":              {both, true},
+		"the second one repeats":  {Pause{By: "bob", Reason: "a flood"}.Join(&both), true},
+		"one account":             {Pause{By: "ann", Reason: "a flood"}.Join(&storm), true},
+		"no reasons":              {Pause{By: "bob"}.Join(&Pause{By: "ann"}), true},
+		"the circuit breaker":     {storm.Join(&Pause{By: breakerName, Reason: "no network"}), true},
+		"a long first reason":     {storm.Join(&Pause{By: "bob", Reason: strings.Repeat("long ", 1000)}), true},
+	} {
+		if got := c.pause.IsJoined(); got != c.want {
+			t.Errorf("%s: IsJoined of %+v is %t", name, c.pause, got)
+		}
+	}
+}
+
+func FuzzJoin(f *testing.F) {
+	f.Add("ann", "a storm", "bob", "a flood")
+	f.Add("", "", "\n", "; ")
+	f.Fuzz(func(t *testing.T, firstBy, firstReason, secondBy, secondReason string) {
+		first := Pause{By: "u" + firstBy, Reason: firstReason}
+		second := Pause{By: "v" + secondBy, Reason: secondReason}
+		if joined := second.Join(&first); !joined.IsJoined() {
+			t.Errorf("%+v does not count as joined", joined)
+		}
+	})
+}

@@ -188,6 +188,9 @@ type Pause struct {
 // maxEarlierBytes limits what a pause repeats of earlier ones. The history has their whole reasons.
 const maxEarlierBytes = 600
 
+// joinMark precedes the origin of an earlier pause in a reason. Nothing else tells that a pause is joined.
+const joinMark = "also paused "
+
 // Join returns the pause that stands for both p and an earlier one, which may be nil. The store has room for only one. It is p with
 // both reasons, so that whoever wants to end it sees them, and a resume that was meant for the earlier pause does not match.
 func (p Pause) Join(earlier *Pause) Pause {
@@ -205,9 +208,12 @@ func (p Pause) Join(earlier *Pause) Pause {
 	if p.Reason != "" {
 		p.Reason += "; "
 	}
-	p.Reason += "also paused " + line.Of(earlier.Origin(), maxEarlierBytes)
+	p.Reason += joinMark + line.Of(earlier.Origin(), maxEarlierBytes)
 	return p
 }
+
+// IsJoined reports whether the pause stands for several: see [Pause.Join].
+func (p *Pause) IsJoined() bool { return strings.Contains("; "+p.Reason, "; "+joinMark+"by ") }
 
 // Origin says who has paused, and why: "by ann: a storm".
 func (p *Pause) Origin() string {

@@ -88,7 +88,12 @@ func (r *Rules) refusesPaused(want *Record) error {
 	if pause == nil {
 		return nil
 	}
-	return refuse(RefusedPaused, "%s is paused by %s since %s: %s", what, pause.By, human.Time(pause.Since.UTC()), pause.Reason)
+	return pause.Refusal(what)
+}
+
+// Refusal returns the refusal of a slot during the pause. what names what is paused, such as "the cluster".
+func (p *Pause) Refusal(what string) *RefusedError {
+	return refuse(RefusedPaused, "%s is paused by %s since %s: %s", what, p.By, human.Time(p.Since.UTC()), p.Reason)
 }
 
 // refusesHome applies the limits of its machine's group to a restart, and to a default lock.

@@ -91,6 +91,26 @@ func (s *Schedule) PastBlackouts(now time.Time) []string {
 	})
 }
 
+// DroppedBlackouts returns the blackouts of was that forbid a time, now or later, which the blackouts of s allow. So a blackout
+// may get a later end or another reason. One that cannot be read here, as for lack of its time zone, counts as dropped.
+func (s *Schedule) DroppedBlackouts(was *Schedule, now time.Time) (dropped []string, err error) {
+	if err := s.Check(); err != nil {
+		return nil, err
+	}
+	kept, err := s.compile()
+	if err != nil {
+		return nil, err
+	}
+
+	for _, text := range was.Blackouts {
+		old, err := (&Schedule{Blackouts: []string{text}}).compile()
+		if err != nil || !kept.CoversBlackouts(old, now) {
+			dropped = append(dropped, text)
+		}
+	}
+	return dropped, nil
+}
+
 // For returns when one machine may begin a reboot: within its own schedule and that of the group, and after its hold.
 func (s *Schedule) For(id string, own *window.Schedule, now time.Time) (*window.Schedule, error) {
 	var onHold []window.Blackout

@@ -274,3 +274,37 @@ func testScheduleOfSemaphore(t *testing.T, g *Group) {
 	swap("", "")
 	swap(`"b"`, "between machines")
 }
+
+func TestDroppedBlackouts(t *testing.T) {
+	const holidays, audit = "2030-12-20..2031-01-02 UTC holidays", "2030-03-01..2030-03-02 UTC audit"
+	before, during, after := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2030, 12, 25, 0, 0, 0, 0, time.UTC), time.Date(2031, 1, 2, 0, 0, 0, 0, time.UTC)
+	for name, c := range map[string]struct {
+		list      []string
+		now       time.Time
+		isDropped bool
+	}{
+		"another one":            {[]string{audit}, before, true},
+		"another one, meanwhile": {[]string{audit}, during, true},
+		"another one, after it":  {[]string{audit}, after, false},
+		"both":                   {[]string{audit, holidays}, before, false},
+		"another reason":         {[]string{"2030-12-20..2031-01-02 UTC the sale"}, before, false},
+		"a later end":            {[]string{"2030-12-20..2031-01-09 UTC holidays"}, during, false},
+		"an earlier end":         {[]string{"2030-12-20..2031-01-01 UTC holidays"}, during, true},
+		"a later start":          {[]string{"2030-12-22..2031-01-02 UTC holidays"}, before, true},
+		"a start in the past":    {[]string{"2030-12-22..2031-01-02 UTC holidays"}, during, false},
+		"another zone":           {[]string{"2030-12-20..2031-01-02 Europe/Berlin holidays"}, before, true},
+		"two halves":             {[]string{"2030-12-27..2031-01-02 UTC", "2030-12-20..2030-12-27 UTC"}, before, false},
+		"two parts with a gap":   {[]string{"2030-12-28..2031-01-02 UTC", "2030-12-20..2030-12-27 UTC"}, before, true},
+	} {
+		wanted := Schedule{Blackouts: c.list}
+		dropped, err := wanted.DroppedBlackouts(&Schedule{Blackouts: []string{holidays}}, c.now)
+		if err != nil || (len(dropped) > 0) != c.isDropped {
+			t.Errorf("%s: dropped are %q, %v", name, dropped, err)
+		}
+	}
+
+	unreadable := &Schedule{Blackouts: []string{"2030-12-20..2031-01-02 Mars/Olympus"}}
+	if dropped, err := (&Schedule{Blackouts: []string{holidays}}).DroppedBlackouts(unreadable, before); err != nil || len(dropped) != 1 {
+		t.Errorf("of a blackout that cannot be read, dropped are %q, %v", dropped, err)
+	}
+}

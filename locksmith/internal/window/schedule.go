@@ -71,6 +71,27 @@ func (s *Schedule) Within(outer *Schedule) *Schedule {
 	return &both
 }
 
+// CoversBlackouts reports whether the blackouts of s include all that remains of those of other at now.
+func (s *Schedule) CoversBlackouts(other *Schedule, now time.Time) bool {
+	byStart := slices.SortedFunc(slices.Values(s.blackouts), func(a, b span) int { return a.start.Compare(b.start) })
+	for _, needed := range other.blackouts {
+		uncovered := needed.start // the first moment that no blackout so far includes
+		if now.After(uncovered) {
+			uncovered = now
+		}
+
+		for _, b := range byStart {
+			if !b.start.After(uncovered) && b.end.After(uncovered) {
+				uncovered = b.end
+			}
+		}
+		if uncovered.Before(needed.end) {
+			return false
+		}
+	}
+	return true
+}
+
 // SpreadOver returns the schedule with a jitter of at least d after a window opens. That includes the windows which
 // [Schedule.Within] adds later. Without windows, it has no effect.
 func (s *Schedule) SpreadOver(d time.Duration) *Schedule {

@@ -35,15 +35,31 @@ func Explain(ctx context.Context, g *slots.Group, name string, now time.Time) (*
 	if err != nil {
 		return nil, err
 	}
-	found := find(Of(snapshot, g.Name(), now).known(events, now), name)
+	p := Of(snapshot, g.Name(), now)
+	found := find(p.known(events, now), name)
 	switch len(found) {
 	case 0:
 		return nil, &NameError{0, fmt.Sprintf("no machine of the group is called %q", name)}
 	case 1:
+		p.addPauses(&found[0])
 		others := func(e slots.Event) bool { return e.ID != found[0].ID }
 		return &Explanation{found[0], slices.DeleteFunc(events, others), snapshot.Damaged}, nil
 	}
 	return nil, ambiguous(name, found)
+}
+
+// addPauses adds the pauses that stop a machine which waits. Its agent and the queue report only the first obstacle, such as a
+// closed window. A plan names each pause once, and an explanation has no other place for them.
+func (p *Plan) addPauses(m *Machine) {
+	if m.Standing != Kept && m.Standing != Waits {
+		return
+	}
+	if pause := p.Cluster.Standing.Pause; pause != nil {
+		m.because(pause.Refusal("the cluster").Reason())
+	}
+	if pause := p.Standing.Pause; pause != nil {
+		m.because(pause.Refusal("the group").Reason())
+	}
 }
 
 func ambiguous(name string, found []Machine) *NameError {

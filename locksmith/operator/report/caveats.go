@@ -133,6 +133,31 @@ func (rd *Reader) otherGroups(ctx context.Context, fleet *slots.Snapshot, except
 	return names, err
 }
 
+// IsUnused reports whether neither agents nor FleetLock clients use a group.
+func IsUnused(ctx context.Context, g *slots.Group) (bool, error) {
+	hasMachines, err := g.HasMachines(ctx)
+	if err != nil || hasMachines {
+		return false, err
+	}
+
+	// The store lists a FleetLock client only while it holds a slot, so look for its traces.
+	const recentEvents = 100
+	events, err := g.History(ctx, recentEvents)
+	if err != nil || slices.ContainsFunc(events, isFleetLockGrant) {
+		return false, err
+	}
+
+	refused, err := g.RefusedClients(ctx, time.Now())
+	if err != nil {
+		return false, err
+	}
+	return len(refused) == 0, nil
+}
+
+func isFleetLockGrant(e slots.Event) bool {
+	return e.Kind == slots.Granted && e.By == fleetlock.TakenBy
+}
+
 // fleetLockClients returns the clients that have had a slot of a group. Only the history knows them.
 func (rd *Reader) fleetLockClients(ctx context.Context, group string) (ids []string, err error) {
 	g, err := slots.NewGroup(rd.client, rd.prefix, group)
@@ -141,7 +166,7 @@ func (rd *Reader) fleetLockClients(ctx context.Context, group string) (ids []str
 	}
 	events, err := g.History(ctx, searchedEvents)
 	for _, e := range events {
-		if e.Kind == slots.Granted && e.By == fleetlock.TakenBy {
+		if isFleetLockGrant(e) {
 			ids = append(ids, e.ID)
 		}
 	}

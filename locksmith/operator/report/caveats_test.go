@@ -28,7 +28,7 @@ func (f *fleet) fleetLock(group, id string) *slots.Slot {
 }
 
 func (f *fleet) pauseGroup(name string, cluster bool) report.Caveats {
-	actions := operator.Actions{Reports: f.reader, Group: f.groupOf(name), By: "ann"}
+	actions := operator.Actions{Reports: f.reader, Group: f.groupOf(name), By: "ann", IsGroupNamed: true}
 	p, err := actions.Pause(f.Context(), cluster, "a storm")
 	testenv.Must(f, err)
 	return p.Caveats

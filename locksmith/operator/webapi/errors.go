@@ -56,6 +56,12 @@ func apiErrorOf(err error) apiError {
 	if changed, ok := errors.AsType[*operator.ChangedError](err); ok {
 		return fail(codes.Aborted, "%v", changed)
 	}
+	if _, ok := errors.AsType[*operator.DroppedBlackoutsError](err); ok {
+		return fail(codes.AlreadyExists, "%v. Add them to the list, or clear it first with []", err)
+	}
+	if _, ok := errors.AsType[*operator.UnusedGroupError](err); ok {
+		return fail(codes.FailedPrecondition, "%v. To stop them, give group or cluster", err)
+	}
 	if name, ok := errors.AsType[*plan.NameError](err); ok {
 		if name.Found == 0 {
 			return fail(codes.NotFound, "%v: see plan for its machines", err)
@@ -69,6 +75,12 @@ func apiErrorOf(err error) apiError {
 		return fail(codes.NotFound, "%v", err)
 	case errors.Is(err, rollout.ErrConflict):
 		return fail(codes.FailedPrecondition, "%v", err)
+	}
+	if errors.Is(err, operator.ErrJoinedPause) { // the console knows this refusal by its code
+		return fail(codes.AlreadyExists, "%v. If none of these reasons applies any more, give force", err)
+	}
+	if errors.Is(err, operator.ErrShorterHold) {
+		return fail(codes.AlreadyExists, "%v. To shorten it, unhold the machine first", err)
 	}
 	if damaged, ok := errors.AsType[*slots.DamagedError](err); ok {
 		if strings.HasPrefix(damaged.Key, rolloutKeys) {

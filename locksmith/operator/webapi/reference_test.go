@@ -50,19 +50,19 @@ var meanings = map[string]string{
 	"max":     "sets the limit, from 0 to 1000000, and is required. 0 stops all reboots",
 	"fence":   "releases the slot only if it still has this fence, and not a slot that the machine got later",
 	"force": "with `true`, `unlock` also removes a record that cannot be read; `machine` is its ID then. `hold` then accepts an ID " +
-		"that the store does not know",
+		"that the store does not know. `resume` and `rollout/resume` need it to end a pause that has joined another",
 	"limit": "asks for an excerpt with at most this many of the machines that match. It can be 0",
 	"find":  "asks for an excerpt with the machines that have this ID, or this text in their name, in upper or lower case",
 
 	"since": "ends only the pause or the hold that began at this time: its `since` in the plan, or `paused.at` of a rollout. " +
 		"If there is another one, the answer is 409",
 	"old_max":     "changes the limit only if it is still this one, or if the new one is 0. Otherwise the answer is 409",
-	"keep_longer": "with `true`, the answer is 409 if the machine has a hold that ends later than the new one",
+	"keep_longer": "has no effect: the answer is always 409 if the machine has a hold that ends later than the new one",
 	"selection":   "starts the rollout only if it has the same machines as the dry run that answered with this `selection`",
 
 	"for":           "says how long the hold lasts, such as `7d`",
 	"windows":       "lists when machines may go down, such as `[\"Sat 02:00 3h UTC\"]`",
-	"blackouts":     "lists when none may, such as `[\"2026-12-20..2027-01-02 UTC holidays\"]`",
+	"blackouts":     "lists when none may, such as `[\"2026-12-20..2027-01-02 UTC holidays\"]`. The answer is 409 if the list drops a blackout that has not ended. `[]` clears the list",
 	"pause_between": "sets the time after each return in which no machine goes down, such as `10m`",
 
 	"id":          "names the rollout. Without it, the route takes the rollout that is not over, or else the newest",

@@ -43,9 +43,8 @@ type request struct {
 
 // seenFields say what the client saw when it chose an action. They are those of [operator.Seen].
 type seenFields struct {
-	Since  *time.Time `json:"since"`
-	Max    *int       `json:"old_max"`
-	NoHold bool       `json:"keep_longer"`
+	Since *time.Time `json:"since"`
+	Max   *int       `json:"old_max"`
 }
 
 // parse reads a request and rejects fields that are not allowed.
@@ -140,5 +139,5 @@ func (q *request) reports() *report.Reader {
 }
 
 func (q *request) actions() *operator.Actions {
-	return &operator.Actions{Reports: q.reports(), Group: q.in, By: q.by, Seen: operator.Seen(q.seenFields)}
+	return &operator.Actions{Reports: q.reports(), Group: q.in, By: q.by, Seen: operator.Seen(q.seenFields), IsGroupNamed: q.has("group")}
 }

@@ -143,7 +143,7 @@ func (q *request) resumeRollout(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return q.actions().ResumeRollout(ctx, r.ID)
+	return q.actions().ResumeRollout(ctx, r.ID, q.Force)
 }
 
 func (q *request) cancelRollout(ctx context.Context) (any, error) {

@@ -64,7 +64,7 @@ func TestRollouts(t *testing.T) {
 		step{`rollout/pause {"group":"web","reason":"why"}`, http.StatusOK, `"by":"127.0.0.1"`},
 		step{`GET rollout/list?group=web`, http.StatusOK, `"state":"paused"`},
 		step{`GET plan?group=web`, http.StatusOK, `"binds":{"code":"rollout-paused"`},
-		step{`pause {"reason":"why"}`, http.StatusOK, `"unaffected":{"groups":["web"]}`},
+		step{`pause {"group":"default","reason":"why"}`, http.StatusOK, `"unaffected":{"groups":["web"]}`},
 		step{`rollout/resume`, http.StatusOK, id},
 		step{`rollout/skip`, http.StatusBadRequest, "machines is missing"},
 		step{`rollout/skip {"machines":["web-2"]}`, http.StatusOK, `["web-2"]`},

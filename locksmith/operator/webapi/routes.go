@@ -59,7 +59,7 @@ func (q *request) pause(ctx context.Context) (any, error) {
 }
 
 func (q *request) resume(ctx context.Context) (any, error) {
-	return q.actions().Resume(ctx, q.Cluster)
+	return q.actions().Resume(ctx, q.Cluster, q.Force)
 }
 
 func (q *request) setMax(ctx context.Context) (any, error) {

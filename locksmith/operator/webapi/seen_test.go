@@ -38,8 +38,9 @@ func TestResumeEndsOnlyThePauseThatWasSeen(t *testing.T) {
 			t.Errorf("a second pause is %+v, want both reasons and a warning", joined)
 		}
 		m.do(t,
-			step{since("resume", scope, second.Since), http.StatusConflict, joined.Reason},
-			step{since("resume", scope, joined.Since), http.StatusOK, joined.Reason})
+			step{since("resume", scope+`,"force":true`, second.Since), http.StatusConflict, "there is a newer pause"},
+			step{since("resume", scope, joined.Since), http.StatusConflict, joined.Reason},
+			step{since("resume", scope+`,"force":true`, joined.Since), http.StatusOK, joined.Reason})
 	}
 }
 
@@ -54,7 +55,7 @@ func TestChangesOfAGroupApplyOnlyToWhatWasSeen(t *testing.T) {
 		step{`hold {` + machine + `,"for":"1h","reason":"r","keep_longer":true}`, http.StatusConflict, "already has a longer hold"},
 		step{`hold {` + machine + `,"for":"7d","reason":"a migration","keep_longer":true}`, http.StatusOK, "a backup"},
 		step{since("unhold", machine, first.Since), http.StatusConflict, "a migration"})
-	last := get[operator.Held](t, m, `hold {`+machine+`,"for":"1h","reason":"r"}`)
+	last := get[operator.Held](t, m, `hold {`+machine+`,"for":"8d","reason":"r"}`)
 	m.do(t,
 		step{since("unhold", machine, last.Since), http.StatusOK, ""},
 		step{since("unhold", machine, last.Since), http.StatusConflict, "already ended"})
@@ -96,5 +97,7 @@ func TestChangesOfARolloutApplyOnlyToWhatWasSeen(t *testing.T) {
 	}
 	m.do(t,
 		step{since("rollout/resume", group, first.Paused.At), http.StatusConflict, "a flood"},
-		step{since("rollout/resume", group, joined.Paused.At), http.StatusOK, id})
+		step{since("rollout/resume", group, joined.Paused.At), http.StatusConflict, `{"code":6,`}, // the console then asks again
+		step{`rollout/resume`, http.StatusConflict, joined.Paused.Reason},
+		step{since("rollout/resume", group+`,"force":true`, joined.Paused.At), http.StatusOK, id})
 }

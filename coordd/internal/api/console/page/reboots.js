@@ -266,8 +266,27 @@ const pause = (group, isCluster) => ask({
 export const origin = (what, {by, reason, since: began}) =>
   el("p", {}, `${what} since ${moment(began)}, by `, el("bdi", {}, by), reason && [": ", el("bdi", {}, reason)]);
 
+const joinedPauseCode = 6; // of the refusal to end several pauses without force
+
+// askToResume shows a question that ends a pause. If the member refuses because the pause has joined another, it asks again.
+export async function askToResume(shown, question) {
+  let isJoined = false;
+  const run = (fields, tools) => question.run(fields, tools).catch((error) => {
+    isJoined = error.code === joinedPauseCode;
+    if (!isJoined) throw error;
+  });
+  await ask({...question, run});
+  if (!isJoined) return;
+
+  await ask({
+    title: "End more than one pause?", action: "End all", danger: true,
+    text: [origin("Paused", shown), "These pauses can only end together. Continue only if none of the reasons applies any more."],
+    run: (_, tools) => question.run({force: true}, tools),
+  });
+}
+
 // A resume also resets the circuit breaker, which goes on counting during a pause.
-const resume = (group, isCluster, shown) => ask({
+const resume = (group, isCluster, shown) => askToResume(shown.pause, {
   title: `Resume reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Resume",
   text: [origin("Paused", shown.pause),
     shown.failures > 0 && el("p", {class: "warn"}, `${many(shown.failures, "machine has", "machines have")} failed in a row. This resets that count.`),
@@ -309,7 +328,7 @@ export function holdButton(group, m) {
   const hold = () => ask({
     title: `Hold ${nameOf(m)}?`, action: "Hold", text: "It gets no slot during that time. Later stages wait for it.",
     fields: {for: {label: "For, such as 90m, 12h or 7d", value: "1d", required: true, read: readDuration}, reason: {...reasonField, maxlength: 200}},
-    run: changing(group, "hold", {group, machine: m.id, keep_longer: true}, (plan, {reason}) => holdIn(plan)?.reason === reason, news),
+    run: changing(group, "hold", {group, machine: m.id}, (plan, {reason}) => holdIn(plan)?.reason === reason, news),
   });
   const end = () => ask({
     title: `End the hold of ${nameOf(m)}?`, action: "End the hold", text: [origin("On hold", m.hold), "It may get a slot at once."],

@@ -9,7 +9,7 @@ import {readFuture, readList} from "./fields.js";
 import {count, many, moment, when} from "./format.js";
 import {busiestGroup, choice, defaultGroup, locksmithctl, noMachines, sizeOf, turnTo, worstProblem} from "./groups.js";
 import {findings, inGroup, problemsOn} from "./problems.js";
-import {awaitsCancel, holdButton, origin, planOf, stopOf} from "./reboots.js";
+import {askToResume, awaitsCancel, holdButton, origin, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {operatorRole, rebootKeys, rolloutKeys} from "./reserved.js";
 import {requireUnchanged} from "./seen.js";
@@ -226,7 +226,7 @@ function actions(group, r, changing) {
     title: `Pause this ${noun}?`, action: "Pause", fields: {reason: reasonField},
     text: `No further machine begins. ${begun}`,
   });
-  const resume = () => ask({
+  const resume = () => askToResume({...r.paused, since: r.paused.at}, {
     title: `Resume this ${noun}?`, action: "Resume",
     text: [origin("Paused", {...r.paused, since: r.paused.at}), "The next machine may begin at once."],
     run: changing("resume", {id: r.id, since: r.paused.at}, ({state}) => state !== "paused"),
