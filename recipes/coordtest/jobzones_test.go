@@ -58,6 +58,26 @@ func TestJobOnHostsInSeveralZones(t *testing.T) {
 	}
 }
 
+func TestLateStartInAnotherZoneRunsOnceTheLastScheduleIsDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hold := newUser(t, coordtest.Start(t), 60).lock(t, "job")
+		run := func(zone string) (bool, error) {
+			hourly := must.Get(schedule.Parse("hourly", must.Get(time.LoadLocation(zone))))
+			return scheduledRuns["JobStart"](t.Context(), hold, recipes.JobStart{Schedule: hourly, Time: time.Now()})
+		}
+		must.Get(run("UTC"))
+
+		time.Sleep(45 * time.Minute)
+		if ran, err := run("Asia/Kolkata"); ran || !errors.Is(err, recipes.ErrZoneDiffers) {
+			t.Errorf("before the next hour: ran is %t, %v", ran, err)
+		}
+		time.Sleep(30 * time.Minute)
+		if ran, err := run("Asia/Kolkata"); !ran || err != nil {
+			t.Errorf("after the next hour: ran is %t, %v", ran, err)
+		}
+	})
+}
+
 // scheduledRun runs an empty job for a start.
 type scheduledRun func(context.Context, *recipes.Hold, recipes.JobStart) (ran bool, err error)
 
@@ -71,15 +91,15 @@ var scheduledRuns = map[string]scheduledRun{
 	},
 }
 
-// runOnHosts returns the times at which the job runs. Each start is a little early, and first announces its schedule.
+// runOnHosts returns the times at which the job runs. Each start first announces its schedule. The starts are ahead of the
+// store's clock, because it takes long to simulate days.
 func runOnHosts(t *testing.T, text string, hosts []zonedHost, run scheduledRun) string {
-	const step, early = 30 * time.Minute, 5 * time.Second
-	ctx, client, begin := t.Context(), coordtest.Start(t).NewClient(t).Client, time.Now()
+	const step = 30 * time.Minute
+	ctx, client, begin := t.Context(), coordtest.Start(t).NewClient(t).Client, time.Now().AddDate(1, 0, 0)
 
 	var runs []string
 	for elapsed := time.Duration(0); elapsed < hosts[len(hosts)-1].until; elapsed += step {
 		due := begin.Add(elapsed)
-		time.Sleep(time.Until(due) - early)
 		for _, h := range hosts {
 			times := must.Get(schedule.Parse(text, must.Get(time.LoadLocation(h.zone))))
 			isUp := h.from <= elapsed && elapsed < h.until
@@ -87,7 +107,7 @@ func runOnHosts(t *testing.T, text string, hosts []zonedHost, run scheduledRun) 
 				continue
 			}
 
-			start := recipes.JobStart{Schedule: times, Time: time.Now()}
+			start := recipes.JobStart{Schedule: times, Time: due}
 			session := must.Get(recipes.NewSession(ctx, client, nil))
 			must.Succeed(start.Announce(ctx, session, "job"))
 			ran, err := run(ctx, must.Get(start.Lock(ctx, recipes.NewMutex(session, "job", nil))), start)
