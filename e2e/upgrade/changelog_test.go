@@ -51,6 +51,9 @@ var changes = map[string]change{
 
 	"A misspelled variable stops a start":       {test: "TestUnitsRefuseSettingsWithoutEffect"},
 	"A new member refuses two data directories": {test: "TestMistakesStopOnlyAMemberWithoutData"},
+
+	"A pause, a hold or a blackout does not end by accident": {test: "TestRoutesKeepTheStopsOfAColleague"},
+	"A job does not run again in another time zone":          {test: "TestJobOnHostsInSeveralZones"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
