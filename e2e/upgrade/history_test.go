@@ -3,14 +3,15 @@
 package upgrade
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/e2e/internal/cluster"
 	"github.com/coordd/coordd/e2e/internal/harness"
 )
 
@@ -22,8 +23,9 @@ func TestFullStoreHealsAfterTheLastUpgrade(t *testing.T) {
 		t.Run(last, func(t *testing.T) {
 			t.Parallel()
 			quota := []string{"--quota-backend-bytes", "32MiB"}
-			c := harness.StartSpec(t, cluster.Spec{Size: 3, Join: 3, Plain: true, Flags: quota})
+			c := harness.StartCluster(t, 3, quota...)
 			leader, followers := harness.SplitLeader(t, c)
+			harness.MustRun(t, harness.Coordctl, "--endpoints", leader.ClientURL, "retention", "1d")
 			old := followers[0]
 			if last == "observer" {
 				old = harness.StartObserver(t, c, quota...)
@@ -38,7 +40,12 @@ func TestFullStoreHealsAfterTheLastUpgrade(t *testing.T) {
 			}
 			harness.MustRun(t, harness.Coordctl, "--endpoints", leader.ClientURL, "del", "--prefix", "/data/")
 			undo := []string{"--endpoints", old.ClientURL, "--command-timeout", "1m", "undo", "/data/", "--prefix", "--rev", strconv.FormatInt(source, 10)}
-			harness.MustExitWith(t, 1, undo, "database space exceeded")
+			out, _ := harness.Command(t, harness.Coordctl, undo...).CombinedOutput() // it may finish before the alarm
+			put := func() error {
+				_, err := client.Put(harness.Context(t), "other", "")
+				return err
+			}
+			harness.Await(t, "the undo does not fill the store: "+string(out), func() bool { return errors.Is(put(), rpctypes.ErrNoSpace) })
 
 			time.Sleep(3 * time.Second) // the leader decides several times
 			harness.WantKeys(t, client, "/data/", keys, clientv3.WithRev(source))
@@ -49,10 +56,7 @@ func TestFullStoreHealsAfterTheLastUpgrade(t *testing.T) {
 			// The leader looks again after a minute. Its successor does so immediately.
 			harness.Upgrade(t, old)
 			harness.Upgrade(t, leader)
-			harness.Await(t, "the store stays full", func() bool {
-				_, err := client.Put(harness.Context(t), "other", "")
-				return err == nil
-			})
+			harness.Await(t, "the store stays full", func() bool { return put() == nil })
 		})
 	}
 }
