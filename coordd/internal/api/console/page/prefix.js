@@ -13,7 +13,9 @@ const searchedKeys = 10_000; // in one request
 const forceWord = "force";
 
 /** @type {{key: RegExp, value: RegExp}[]} */
-const shapes = coordinationShapes.map(({key, value}) => ({key: new RegExp(key), value: new RegExp(value)}));
+const shapes = coordinationShapes.map((/** @type {{key: string, value: string}} */ shape) => (
+  {key: new RegExp(shape.key), value: new RegExp(shape.value)}
+));
 
 let isBusy = false; // a second click can come before the dialog covers the button
 
