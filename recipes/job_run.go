@@ -192,7 +192,7 @@ func (e *entry) checkZone(r *runRequest, h jobrecord.History, last time.Time) er
 		}
 		outlook = "is next due at " + input.FormatTime(next)
 	}
-	return fmt.Errorf("%w: %q last ran by %q, which %s, so it does not run here by %q; on each host, end the schedule with the same zone, as in %[3]q",
+	return fmt.Errorf("%w: %q last ran by %q, which %s, so it does not run here by %q; on each host, end the schedule with the same zone, as in %[3]q, and start the job at that time",
 		ErrZoneDiffers, e.name(), h.Schedule, outlook, r.Schedule)
 }
 

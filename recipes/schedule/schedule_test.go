@@ -9,6 +9,7 @@ import (
 	"time"
 	_ "time/tzdata" // the tests do not depend on the time zones of the host
 
+	"github.com/coordd/coordd/e2e/must"
 	"github.com/coordd/coordd/e2e/testenv"
 )
 
@@ -233,6 +234,22 @@ func TestInOtherZone(t *testing.T) {
 	} {
 		if got := parse(t, c.here).InOtherZone(c.other); (got != nil) != c.want {
 			t.Errorf("%q in the zone of %q is %v", c.here, c.other, got)
+		}
+	}
+}
+
+// TestCopiedZoneGetsAName stands for hosts whose /etc/localtime is no link. Each zone of the system must get a name with its offsets.
+func TestCopiedZoneGetsAName(t *testing.T) {
+	const database = "/usr/share/zoneinfo/"
+	for line := range strings.Lines(string(must.Get(os.ReadFile(database + "zone.tab")))) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+
+		name := strings.Fields(line)[2]
+		copied := must.Get(time.LoadLocationFromTZData("a copy", must.Get(os.ReadFile(database+name))))
+		if zoneOf(copied).name == "" {
+			t.Errorf("a copy of %s gets no name", name)
 		}
 	}
 }

@@ -56,17 +56,28 @@ func (p *parser) localZone() zone {
 	return zoneOf(p.local)
 }
 
+// otherOffsets has a zone for each pair of offsets in January and July that no Etc/GMT zone has. With it, a host whose
+// /etc/localtime is a copy still records a zone, so that a host in another one does not repeat its runs.
+const otherOffsets = `
+	Europe/London Europe/Berlin Europe/Athens Atlantic/Azores Antarctica/Troll
+	America/Nuuk America/Miquelon America/St_Johns America/Halifax America/New_York America/Chicago America/Denver
+	America/Los_Angeles America/Anchorage America/Adak America/Santiago
+	Asia/Tehran Asia/Kabul Asia/Kolkata Asia/Kathmandu Asia/Yangon
+	Australia/Eucla Australia/Darwin Australia/Adelaide Australia/Sydney Australia/Lord_Howe
+	Pacific/Norfolk Pacific/Auckland Pacific/Chatham Pacific/Easter Pacific/Marquesas`
+
 // zoneOf finds the name of a zone. It takes the first one that stands for the same offsets.
 func zoneOf(rules *time.Location) zone {
 	name := rules.String()
 	if name == "Local" {
-		name, _ = os.Readlink("/etc/localtime") // without a link, the zone is named by its offset, or not at all
+		name, _ = os.Readlink("/etc/localtime") // without a link, the zone is named by its offsets
 	}
 	if _, inDatabase, isPath := strings.Cut(name, "zoneinfo/"); isPath {
 		name = inDatabase
 	}
 	_, offset := seasons(rules)[0].Zone()
-	for _, name := range []string{strings.Replace(name, "Etc/UTC", "UTC", 1), "UTC", fmt.Sprintf("Etc/GMT%+d", -offset/3600)} {
+	likeliest := []string{strings.Replace(name, "Etc/UTC", "UTC", 1), "UTC", fmt.Sprintf("Etc/GMT%+d", -offset/3600)}
+	for _, name := range slices.Concat(likeliest, strings.Fields(otherOffsets)) {
 		if named, err := input.Zone(name); err == nil && hasSameOffsets(named, rules) {
 			return zone{rules, name}
 		}
