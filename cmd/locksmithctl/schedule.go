@@ -63,6 +63,6 @@ func (s *session) adviseOnBlackouts(dropped *operator.DroppedBlackoutsError) err
 	}
 	return &advice.Error{
 		Text: line.Printable(dropped.Error()),
-		Hint: "To keep them, run: " + keep + "\nTo remove all blackouts first, run: " + s.otherCommand("policy") + " --blackout none",
+		Hint: "To keep them, run: " + keep + "\nTo remove all blackouts first, pause reboots and run: " + s.otherCommand("policy") + " --blackout none",
 	}
 }

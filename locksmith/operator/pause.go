@@ -52,14 +52,17 @@ func (a *Actions) Pause(ctx context.Context, cluster bool, reason string) (*Paus
 		}
 	}
 
-	result.Warnings = append(joinWarnings(earlier), result.Warnings...)
+	result.Warnings = append(joinWarnings(earlier, &result.Pause), result.Warnings...)
 	return result, nil
 }
 
 // joinWarnings tells an operator that their pause has joined an earlier one, which may be nil.
-func joinWarnings(earlier *slots.Pause) []string {
+func joinWarnings(earlier, now *slots.Pause) []string {
 	if earlier == nil {
 		return nil
+	}
+	if !now.IsJoined() { // the command was repeated
+		return []string{"it was already paused " + earlier.Origin()}
 	}
 	return []string{"it was already paused " + earlier.Origin() + ". That reason is kept, so a resume must now be forced, and ends both pauses"}
 }

@@ -39,7 +39,7 @@ func (a *Actions) PauseRollout(ctx context.Context, id, reason string) (*Stopped
 	}
 
 	result := a.stopped(ctx, r)
-	result.Warnings = append(joinWarnings(earlier), result.Warnings...)
+	result.Warnings = append(joinWarnings(earlier, r.Pause()), result.Warnings...)
 	return result, nil
 }
 
