@@ -85,6 +85,9 @@ func TestDeletePrefixFindsCoordination(t *testing.T) {
 		putMany(t, store, "/team/a/", first, 100)
 	}
 
+	lease, err := store.Grant(harness.Context(t), 3600)
+	testenv.Must(t, err)
+
 	for _, last := range []struct {
 		key, value     string
 		isCoordination bool
@@ -94,8 +97,10 @@ func TestDeletePrefixFindsCoordination(t *testing.T) {
 		{"/team/reboots/slots/holders/web/a", "{}", true},
 		{"/team/nightly/ran", "2026-01-02T03:04:05Z", true},
 		{"/team/nightly/ran", "yes", false},
+		{fmt.Sprintf("/team/lock/%x", lease.ID), "", true},
+		{"/team/lock/17", "", false},
 	} {
-		put(t, store, last.key, last.value)
+		put(t, store, last.key, last.value, clientv3.WithLease(lease.ID))
 		p := open(t, c.Members[0].ClientURL, "#/keys//team/")
 		p.press("Delete these keys…")
 		p.sees("Delete 10,001 keys")

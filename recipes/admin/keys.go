@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"strings"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/internal/keys"
 )
@@ -34,4 +36,13 @@ func EtcdLockKeys(key string) []string {
 		return []string{key}
 	}
 	return []string{key, path + keys.WritersDir + attempt}
+}
+
+// LeaseInKey returns the lease after which a key is named, if it has the form of etcd's layout, and otherwise NoLease. If the key
+// has that lease, it belongs to a holder, a waiter or a candidate.
+func LeaseInKey(key string) clientv3.LeaseID {
+	if _, lease, _, _ := keys.SplitEtcd(key); keys.IsEtcdKey(key, lease) {
+		return lease
+	}
+	return clientv3.NoLease
 }

@@ -54,7 +54,8 @@ func delCommand(f *pflag.FlagSet) cli.Command {
 		Long: `Delete a key or a range of keys, and print how many were deleted. A range end needs --range.
 
 A range that has keys of locks, jobs or reboots needs --force, because deleting them can give a lock a second holder, and
-undo does not bring them back. del reads the names of the keys first; --command-timeout applies to each read.
+undo does not bring them back. The lock or election NAME also has keys among the data below NAME/. Without --force, del
+deletes the data and keeps those. It reads the names of the keys first; --command-timeout applies to each read.
 
 Started under the name etcdctl, the program needs neither flag.`,
 		Example: `  coordctl del greeting
@@ -75,10 +76,38 @@ Started under the name etcdctl, the program needs neither flag.`,
 			return nil
 		},
 		Run: guard.afterSearch(func(r cli.Request) (output.Result, error) {
+			if len(guard.contenders) > 0 {
+				resp, err := deleteAroundContenders(r, &guard, op.IsPrevKV())
+				return deleteResult(resp), err
+			}
 			resp, err := guard.commit(r, op)
 			return deleteResult((*pb.DeleteRangeResponse)(resp.Del())), err
 		}),
 	}
+}
+
+// deleteAroundContenders deletes the other keys of the guard's only span, in one transaction.
+func deleteAroundContenders(r cli.Request, guard *deleteGuard, prevKV bool) (*pb.DeleteRangeResponse, error) {
+	if len(guard.contenders) >= guardTxnOps {
+		return nil, refuseToDelete(guard.contenders[0])
+	}
+
+	var deletions []clientv3.Op
+	for _, part := range guard.spans[0].without(guard.contenders) {
+		deletions = append(deletions, clientv3.OpDelete(part.key, clientv3.WithRange(part.end), cli.OptionIf(prevKV, clientv3.WithPrevKV())))
+	}
+	resp, err := guard.commit(r, clientv3.OpTxn(nil, deletions, nil))
+	if err != nil {
+		return nil, err
+	}
+
+	sum := &pb.DeleteRangeResponse{Header: resp.Txn().Header}
+	for _, part := range resp.Txn().Responses {
+		sum.Deleted += part.GetResponseDeleteRange().GetDeleted()
+		sum.PrevKvs = append(sum.PrevKvs, part.GetResponseDeleteRange().GetPrevKvs()...)
+	}
+	r.Notef("Kept the keys of locks and elections that are in use, such as %.200q. --force deletes them too.", guard.contenders[0])
+	return sum, nil
 }
 
 func deleteResult(resp *pb.DeleteRangeResponse) output.Result {

@@ -26,12 +26,12 @@ func TestLockTakenAfterTheSearchIsKept(t *testing.T) {
 	r := requestToNewStore(t)
 	all := span{"/", "0"}
 	must.Get(r.Put(r.Ctx, "/app/a", ""))
-	if err := all.search(r); err != nil {
+	guard := deleteGuard{spans: []span{all}}
+	if err := guard.search(r, all); err != nil {
 		t.Fatal(err)
 	}
 
 	must.Get(r.Put(r.Ctx, "/coordd/locks/a/q/1", ""))
-	guard := deleteGuard{spans: []span{all}}
 	if _, err := guard.commit(r, clientv3.OpDelete("/", clientv3.WithPrefix())); err == nil || !strings.Contains(err.Error(), "/coordd/locks/a/q/1") {
 		t.Errorf("the deletion: %v, want a refusal that names the lock", err)
 	}
@@ -52,7 +52,7 @@ func TestSearchReadsAllPages(t *testing.T) {
 	}
 	must.Get(r.Put(r.Ctx, "team/coordd/epoch", "1"))
 
-	if err := (span{"team/", "team0"}).search(r); err == nil || !strings.Contains(err.Error(), "team/coordd/epoch") {
+	if err := new(deleteGuard).search(r, span{"team/", "team0"}); err == nil || !strings.Contains(err.Error(), "team/coordd/epoch") {
 		t.Errorf("the search: %v, want a refusal that names the epoch", err)
 	}
 }

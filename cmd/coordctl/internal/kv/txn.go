@@ -58,6 +58,9 @@ Quote words with spaces: "…" with escapes as in Go, or '…' without escapes.`
 			return script.read(prompt)
 		},
 		Run: script.guard.afterSearch(func(r cli.Request) (output.Result, error) {
+			if contenders := script.guard.contenders; len(contenders) > 0 {
+				return output.Result{}, refuseToDelete(contenders[0])
+			}
 			resp, err := freshness.AskLocalIf(r, script.isSerializable(), func() (*pb.TxnResponse, error) {
 				resp, err := script.guard.commit(r, clientv3.OpTxn(script.compares, script.success, script.failure))
 				return (*pb.TxnResponse)(resp.Txn()), err

@@ -62,6 +62,13 @@ async function countKeys(prefix) {
 }
 
 /**
+ * Reports whether a key is named after its lease, as those of locks and elections in etcd's layout are.
+ * @param {string} key
+ * @param {string} lease in decimal
+ */
+const isContender = (key, lease) => lease !== "0" && new RegExp(`/${BigInt(lease).toString(16)}(-[^/]*)?$`).test(key);
+
+/**
  * Returns the first key with a prefix that belongs to locks, jobs or reboots, if there is one.
  * @param {string} prefix
  * @param {number} revision
@@ -69,7 +76,9 @@ async function countKeys(prefix) {
 async function findCoordination(prefix, revision) {
   for (const where = within(prefix); ; ) {
     const page = await range({...where, revision, limit: searchedKeys, keys_only: true});
-    for (const {key} of page.keys) {
+    for (const {key, lease} of page.keys) {
+      if (isContender(key, lease)) return key;
+
       const fitting = shapes.filter((shape) => shape.key.test(key));
       if (fitting.length === 0) continue;
 
