@@ -25,6 +25,7 @@ func TestBackupRefusesMisspelledSettings(t *testing.T) {
 		{},
 		{file: "BACKUP_KEEP=90d\nCOORDCTL_ENDPOINTS=a\nCOORDD_CREDENTIALS=c\nRCLONE_BWLIMIT=1M", names: "BACKUP_KEEP TMPDIR"},
 		{file: "BACKUP_KEPP=90d", want: "backup.env:1: BACKUP_KEPP is not a setting, and the nearest one is BACKUP_KEEP:"},
+		{file: "BAKCUP_KEEP=90d", want: "the nearest one is BACKUP_KEEP:"},
 		{file: "COORDD_ENDPOINTS=a", want: "the nearest one is COORDCTL_ENDPOINTS:"},
 		{names: "BACKUP_KEEP COORDCTL_USR", want: "COORDCTL_USR is not a setting, and the nearest one is COORDCTL_USER:"},
 	} {

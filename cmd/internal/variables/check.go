@@ -33,15 +33,26 @@ func CheckFile(path string, settings []string) error {
 	return errors.Join(errs...)
 }
 
-// CheckName refuses a name that looks like one of our settings, but that none of our programs reads. The error suggests the
-// nearest of settings, which are the variables that have an effect in the unit. There must be at least one.
+// maxTypos is how far from a setting a name with any prefix counts as misspelled.
+const maxTypos = 2
+
+// CheckName refuses a name that none of our programs reads, if it has one of our prefixes or is close to one of settings.
+// Those are the variables that have an effect in the unit. There must be at least one.
 func CheckName(name string, settings []string) error {
-	if !isOurs(name) || IsKnown(name) {
+	if IsKnown(name) || isLookalike(name) {
 		return nil
 	}
 
 	written := canonical(name)
 	nearest := slices.MinFunc(settings, func(a, b string) int { return cmp.Compare(distance(written, a), distance(written, b)) })
+	typos := distance(written, nearest)
+	if typos > maxTypos && !isOurs(name) {
+		return nil
+	}
+
+	if typos > len(name)/3 { // too far off to be what was meant
+		return fmt.Errorf("%s is not a setting: remove it, or give it another prefix if it is your own", name)
+	}
 	return fmt.Errorf("%s is not a setting, and the nearest one is %s: correct the name, or remove it", name, nearest)
 }
 

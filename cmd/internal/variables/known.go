@@ -23,10 +23,18 @@ func Listed(prefix string) []string {
 // IsKnown reports whether one of our programs reads a variable.
 func IsKnown(name string) bool {
 	name = canonical(name)
+	if key, isTwin := strings.CutPrefix(name, "ETCD_"); isTwin { // a member reads both prefixes
+		name = "COORDD_" + key
+	}
 	if key, isOld := strings.CutPrefix(name, "COORDD_EXPERIMENTAL_"); isOld { // as etcd named some flags up to 3.5
 		name = "COORDD_" + key
 	}
 	return slices.Contains(strings.Fields(known), name) || config.IsVariable(name)
+}
+
+// isLookalike reports whether a name is close to a setting only by chance. Scripts and wrappers of etcd keep these in its file.
+func isLookalike(name string) bool {
+	return slices.Contains([]string{"ETCD_CERTS", "ETCD_HOME", "ETCD_NODE", "ETCD_PORT", "ETCD_PORTS", "ETCD_SSL_DIR"}, name)
 }
 
 // isOurs reports whether a name looks like that of one of our settings.
