@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 	"github.com/coordd/coordd/coordd/internal/storage/etcdlog"
@@ -46,6 +48,18 @@ func lockShared(path string) (io.Closer, error) {
 		return nil, fmt.Errorf("datadir: lock: %w", err)
 	}
 	return lock, nil
+}
+
+// Nested returns the subdirectories of Data that are data directories themselves, as far as it may read them.
+func (l Layout) Nested() (dirs []string) {
+	entries, _ := os.ReadDir(l.Data) // whoever opens the data reports the error
+	for _, entry := range entries {
+		nested := Layout{Data: filepath.Join(l.Data, entry.Name())}
+		if info, err := os.Stat(nested.Member()); err == nil && info.IsDir() {
+			dirs = append(dirs, nested.Data)
+		}
+	}
+	return dirs
 }
 
 // RefuseEtcd fails with [ErrEtcd] if the log is one of etcd. The error says how to convert

@@ -45,7 +45,7 @@ type EtcdMember struct {
 // whole.
 func OpenEtcd(dir datadir.Layout) (m EtcdMember, err error) {
 	if err := dir.RefuseEtcd(); err == nil {
-		return m, fmt.Errorf("restore: there is no log of etcd in %s: give the --data-dir of an etcd member, and its --wal-dir if it has one", dir.Log())
+		return m, fmt.Errorf("restore: there is no log of etcd in %s: %s", dir.Log(), adviseEtcdDir(dir))
 	} else if !errors.Is(err, datadir.ErrEtcd) {
 		return m, err
 	}
@@ -58,6 +58,16 @@ func OpenEtcd(dir datadir.Layout) (m EtcdMember, err error) {
 		return m, errors.Join(err, lock.Close())
 	}
 	return EtcdMember{Layout: dir, Closer: lock, Cluster: log.ClusterID, ID: log.MemberID, Last: log.Last}, nil
+}
+
+// adviseEtcdDir says what to give instead of a directory without a log. Debian keeps the data in a subdirectory of /var/lib/etcd.
+func adviseEtcdDir(dir datadir.Layout) string {
+	for _, nested := range dir.Nested() {
+		if errors.Is(datadir.Layout{Data: nested}.RefuseEtcd(), datadir.ErrEtcd) {
+			return "etcd has data in " + nested + ", so give that directory"
+		}
+	}
+	return "give the --data-dir of an etcd member, and its --wal-dir if it has one"
 }
 
 // readLog reads the log of an etcd member. If the log is not whole, the error says what to
