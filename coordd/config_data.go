@@ -28,3 +28,6 @@ func (c *Config) HasData() (bool, error) {
 	}
 	return exists, nil
 }
+
+// NestedData returns the data directories that are inside this member's own, where Start does not look.
+func (c *Config) NestedData() []string { return c.layout().Nested() }

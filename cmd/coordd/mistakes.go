@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,12 +21,14 @@ import (
 
 // A mistake is a setting that was written, but has no effect: a misspelled COORDD_JOIN, or a data directory that another one
 // overrides. A member without data would then serve an empty store of its own, so it does not start. A member with data only
-// warns, because a stale line must not keep a whole cluster down after a power cut.
+// warns, because a stale line must not keep a whole cluster down after a power cut. Data that a member would overlook stops it
+// in the same way.
 
 // checkMistakes fails if a member without data has mistakes in its settings. Call it before anything creates data.
 func (cfg *settings) checkMistakes(flags *pflag.FlagSet, log *slog.Logger) error {
 	mistakes := append(notedMistakes(), overriddenDataDirs(flags.Lookup("data-dir"))...)
-	if len(mistakes) == 0 {
+	overlooked := cfg.overlookedData(flags.Lookup("data-dir"))
+	if len(mistakes)+len(overlooked) == 0 {
 		return nil
 	}
 
@@ -34,13 +37,48 @@ func (cfg *settings) checkMistakes(flags *pflag.FlagSet, log *slog.Logger) error
 		return err
 	}
 	if !hasData {
-		return fmt.Errorf("this member has no data yet, and does not start with a setting that has no effect: %s", strings.Join(mistakes, "; "))
+		return fmt.Errorf("this member has no data yet, and does not start with a mistake in its setup: %s", strings.Join(append(mistakes, overlooked...), "; "))
 	}
 
-	for _, mistake := range mistakes {
+	for _, mistake := range mistakes { // not overlooked: people keep etcd's directory after a conversion
 		log.Warn("a setting has no effect; this member starts only because it has data", "mistake", mistake)
 	}
 	return nil
+}
+
+// convertFirst comes before all other advice, because etcd cannot start on a directory that was handed over to coordd's user.
+const convertFirst = "If etcd wrote the data, convert it first: see docs/guides/move-from-etcd.md. "
+
+// overlookedData returns a mistake for each place where people leave data that the member does not read.
+func (cfg *settings) overlookedData(dataDir *pflag.Flag) (mistakes []string) {
+	if cfg.DataDir != "" && environment.Origin(dataDir) == "" { // who gives the flag means it
+		return nil
+	}
+	if len(cfg.Observe) > 0 { // an observer founds no store
+		return nil
+	}
+
+	if nested := cfg.NestedData(); len(nested) > 0 {
+		mistakes = append(mistakes, fmt.Sprintf("there is data in %s, which is one level too deep. "+convertFirst+
+			"If it is this member's, move its subdirectory 'member' up into %[2]s. To start without it, move it out of %[2]s",
+			strings.Join(nested, " and "), filepath.Dir(nested[0])))
+	}
+
+	ofEtcd := cmp.Or(cfg.Name, "default") + ".etcd"
+	if cfg.DataDir == "" && mayHaveMember(ofEtcd) {
+		mistakes = append(mistakes, fmt.Sprintf("no data directory is set, and coordd does not read etcd's default, %s. "+convertFirst+
+			"Otherwise, or to start without that data, choose a directory with --data-dir or COORDD_DATA_DIR", ofEtcd))
+	}
+	return mistakes
+}
+
+// mayHaveMember reports whether a directory has the data of a member, or is closed to this user, as etcd's directories usually are.
+func mayHaveMember(dir string) bool {
+	if _, err := os.Stat(dir); err != nil {
+		return false
+	}
+	_, err := os.Stat(filepath.Join(dir, "member"))
+	return err == nil || errors.Is(err, fs.ErrPermission)
 }
 
 // overriddenDataDirs returns a mistake for each variable or file that names another data directory than the one in effect.
@@ -56,8 +94,8 @@ func overriddenDataDirs(dataDir *pflag.Flag) (mistakes []string) {
 			continue
 		}
 		mistakes = append(mistakes, fmt.Sprintf("%[1]s names the data directory %[2]s, but %[3]s overrides it with %[4]s. "+
-			"To use %[2]s, set COORDD_DATA_DIR=%[5]s; for coordd.service, do that in /etc/coordd/coordd.env, and add the directory to ReadWritePaths=. "+
-			"If etcd wrote the data, convert it first: see docs/guides/move-from-etcd.md. To use %[4]s, remove the other setting",
+			convertFirst+"To use %[4]s, remove the other setting. If %[2]s is for coordd, set COORDD_DATA_DIR=%[5]s; "+
+			"for coordd.service, do that in /etc/coordd/coordd.env, and add the directory to ReadWritePaths=",
 			loser.By, loser.Value, winner, used, input.ShellWord(loser.Value)))
 	}
 	return mistakes
@@ -85,7 +123,11 @@ func newNoteMistakesCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			unknown := variables.CheckFile(args[0], variables.Of(cmd.Root().Flags(), variablePrefixes[0]))
+			var settings []string
+			for _, prefix := range variablePrefixes {
+				settings = append(settings, variables.Of(cmd.Root().Flags(), prefix)...)
+			}
+			unknown := variables.CheckFile(args[0], settings)
 			return noteMistakes(errors.Join(unknown, config.CheckFileName(args[0], os.Environ())))
 		},
 	}
