@@ -14,7 +14,7 @@ coordctl snapshot save backup.db
 etcdutl() {
 	stop
 	for m in a:1 b:2 c:3; do
-		client=http://10.0.0.${m#*:}:2379 peer=http://10.0.0.${m#*:}:2380 dir=/var/lib/etcd${m#a:1}
+		client=http://10.0.0.${m#*:}:2379 peer=http://10.0.0.${m#*:}:2380 dir=/var/lib/etcd/default${m#a:1}
 		command etcdutl "$@" --name "${m%:*}" --data-dir "$dir" --initial-advertise-peer-urls "$peer" 2>etcdutl.out
 		etcd --name "${m%:*}" --data-dir "$dir" --listen-client-urls "$client" --advertise-client-urls "$client" --listen-peer-urls "$peer" >>etcd.log 2>&1 &
 		echo $! >>pids
@@ -23,6 +23,7 @@ etcdutl() {
 }
 example move-from-etcd 'coordctl --endpoints 10.0.0.1:2379 credentials new admin'
 example move-from-etcd 'coordctl --endpoints 10.0.0.1:2379 snapshot save'
+mkdir -p /var/lib/etcd/default/member # from before the move to coordd
 example move-from-etcd 'C=a='
 example move-from-etcd 'coordctl --endpoints http://10.0.0.1'
 coordctl --endpoints http://10.0.0.1:2379 --user "app:$(cat app/password)" get /config/port | has 80
