@@ -37,7 +37,7 @@ func TestUnitsRefuseSettingsWithoutEffect(t *testing.T) {
 	write("/etc/coordd/coordd.env", "COORDD_JION=127.0.0.1")
 	refuses("coordd", "coordd.env:1: COORDD_JION is not a setting, and the nearest one is COORDD_JOIN")
 	write("/etc/coordd/coordd.env", "ETCD_DATA_DIR=/srv/data")
-	refuses("coordd", "To use /srv/data, set COORDD_DATA_DIR=/srv/data")
+	refuses("coordd", "If /srv/data is for coordd, set COORDD_DATA_DIR=/srv/data")
 	sh(`test -z "$(ls /var/lib/coordd)"`)
 
 	m.WriteFile("/etc/systemd/system/coordd.service.d/own.conf", "[Service]\nReadWritePaths=/srv/data\nEnvironment=BACKUP_DIR=/srv\n")
