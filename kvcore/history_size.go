@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/coordd/coordd/kvcore/internal/index"
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // This file finds the revisions at which to compact a history that is too large. It weighs the versions of keys and
@@ -17,31 +18,57 @@ const versionMemoryBytes = 64
 type weighted struct{ revision, bytes int64 }
 
 // RevisionThatFrees returns the lowest revision at which a compaction frees freeBytes of [index.Usage.History], or else as
-// much as it may. A revision may be compacted only if keepBytes of puts have followed it. The result is 0 if that leaves
-// nothing to free. It reads the index of all that was written since the last compaction.
-func (s *Store) RevisionThatFrees(freeBytes, keepBytes int64) int64 {
-	v := s.view.Load()
-	var puts, obsolete []weighted
-	var putBytes int64
-	for version := range v.index.Versions(v.compact) {
-		if !version.Deleted && version.Written > v.compact {
-			puts = append(puts, weighted{version.Written, version.Bytes})
-			putBytes += version.Bytes
+// much as it may. It may not pass the revision limit. Nor may it pass a deletion that an undo could take back, until
+// keepBytes of puts have followed that. The result is 0 if that leaves nothing to free. It reads the index of all that was
+// written since the last compaction.
+func (s *Store) RevisionThatFrees(freeBytes, keepBytes, limit int64) (int64, error) {
+	return read(s, ReadOptions{}, func(r *readTxn) int64 {
+		var puts, obsolete []weighted
+		var putBytes int64
+		for version := range r.view.index.Versions(r.compact) {
+			if !version.Deleted && version.Written > r.compact {
+				puts = append(puts, weighted{version.Written, version.Bytes})
+				putBytes += version.Bytes
+			}
+			if version.Obsolete != index.Never {
+				obsolete = append(obsolete, weighted{version.Obsolete, version.Bytes})
+			}
 		}
-		if version.Obsolete != index.Never {
-			obsolete = append(obsolete, weighted{version.Obsolete, version.Bytes})
-		}
-	}
-	if putBytes <= keepBytes {
-		return 0
-	}
 
-	firstKept := endOfOldest(puts, putBytes-keepBytes)
-	obsolete = slices.DeleteFunc(obsolete, func(w weighted) bool { return w.revision >= firstKept })
-	if len(obsolete) == 0 {
-		return 0
+		recent := r.compact + 1 // the first revision that too few puts have followed
+		if putBytes > keepBytes {
+			recent = endOfOldest(puts, putBytes-keepBytes)
+		}
+		wanted := endOfOldest(obsolete, freeBytes) + 1 // the tombstones of the compact revision itself stay in the file
+		end := r.firstUndoableDeletion(recent, min(wanted, limit))
+
+		obsolete = slices.DeleteFunc(obsolete, func(w weighted) bool { return w.revision >= end })
+		if len(obsolete) == 0 {
+			return 0
+		}
+		return endOfOldest(obsolete, freeBytes) + 1
+	})
+}
+
+// firstUndoableDeletion returns the first revision from from on that has deleted a key which an undo would restore, but at most
+// end. So keys whose lease has expired, and the items of a drained queue, do not keep a store full.
+func (r *readTxn) firstUndoableDeletion(from, end int64) int64 {
+	for version := range r.view.index.Versions(index.Never) {
+		if from >= end {
+			break
+		}
+		isBetween := from <= version.Written && version.Written < end
+		if !version.Deleted || !isBetween {
+			continue
+		}
+
+		deleted := r.get(version.Key, version.Written-1)
+		isOrdinary := deleted != nil && deleted.Lease == 0
+		if isOrdinary && !reserved.IsCoordination(deleted.Key, deleted.Value) {
+			end = version.Written
+		}
 	}
-	return endOfOldest(obsolete, freeBytes) + 1 // the tombstones of the compact revision itself stay in the file
+	return end
 }
 
 // RevisionThatLimitsMemory returns 0 while the old versions take at most limitBytes of memory. Otherwise it returns the
@@ -57,7 +84,7 @@ func (s *Store) RevisionThatLimitsMemory(limitBytes, keepBytes int64) int64 {
 		if old.Deleted || old.Written <= v.compact {
 			continue
 		}
-		bytes := int64(versionMemoryBytes + old.KeyBytes)
+		bytes := int64(versionMemoryBytes + len(old.Key))
 		versions = append(versions, weighted{old.Written, bytes})
 		total += bytes
 	}

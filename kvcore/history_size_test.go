@@ -2,6 +2,7 @@ package kvcore_test
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -48,7 +49,7 @@ func TestRevisionThatFrees(t *testing.T) {
 		applyEach(s, &pb.PutRequest{Key: fmt.Appendf(nil, "new %d", s.Revision())})
 
 		wanted := 1 + rng.Int64N(s.TotalUsage().History)
-		revision := s.RevisionThatFrees(wanted, 0) - 1
+		revision := must.Get(s.RevisionThatFrees(wanted, 0, math.MaxInt64)) - 1
 		before := compactFully(s, revision-1)
 		if at := before + compactFully(s, revision); before >= wanted || at < wanted {
 			t.Fatalf("for %d bytes: revision %d frees %d, and the one before it %d", wanted, revision, at, before)
@@ -65,14 +66,51 @@ func TestDeletionIsFreedOnlyAfterLaterPuts(t *testing.T) {
 	deletion := s.Revision()
 
 	for i, want := range []int64{0, 0, 0, deletion + 1} {
-		if got := s.RevisionThatFrees(1, 2500); got != want {
+		if got := must.Get(s.RevisionThatFrees(1, 2500, math.MaxInt64)); got != want {
 			t.Errorf("after %d puts: revision %d, want %d", i, got, want)
 		}
 		put(fmt.Sprint(i))
 	}
 }
 
+func TestOnlyDeletionsThatUndoRestoresAreKept(t *testing.T) {
+	const lease = 7
+	for _, c := range []struct {
+		key    string
+		lease  int64
+		isKept bool
+	}{{"/app/a", 0, true}, {"/app/a", lease, false}, {"/coordd/queues/a/1", 0, false}} {
+		s := openMemory(t)
+		applyEach(s, &pb.LeaseGrantRequest{ID: lease, TTL: 60},
+			&pb.PutRequest{Key: []byte(c.key), Lease: c.lease}, &pb.DeleteRangeRequest{Key: []byte(c.key)})
+		if got := must.Get(s.RevisionThatFrees(1, 2500, math.MaxInt64)); (got == 0) != c.isKept {
+			t.Errorf("%+v: the revision is %d", c, got)
+		}
+	}
+}
+
+func TestEarlierSourceOfTwoUndosIsKept(t *testing.T) {
+	s := openMemory(t)
+	undo := func(source int64) {
+		r := must.Get(coordpb.OnBehalf("", 0, &pb.PutRequest{Key: []byte("a")}))
+		r.UndoSource = source
+		applyEach(s, r)
+	}
+	undo(1)
+	undo(2)
+	if got := s.RecentUndoSource(1); got != 1 {
+		t.Errorf("the source is %d, want 1", got)
+	}
+
+	compactFully(s, 2)
+	undo(3)
+	if got := s.RecentUndoSource(1); got != 3 {
+		t.Errorf("after a compaction, the source is %d, want 3", got)
+	}
+}
+
 func TestUndoIsRememberedOutsideTheChain(t *testing.T) {
+	const source = 3
 	file := backend.NewMemory()
 	s, other := must.Get(kvcore.Open(file, kvcore.Defaults())), openMemory(t)
 	put := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key), Value: make([]byte, 1000)} }
@@ -80,7 +118,9 @@ func TestUndoIsRememberedOutsideTheChain(t *testing.T) {
 		applyEach(store, put("a"), put("b"), &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
 		for _, key := range []string{"a", "b"} {
 			undo := must.Get(coordpb.OnBehalf("", 0, put(key)))
-			undo.Undo = store == s // an earlier release ignores the field
+			if store == s { // an earlier release ignores the field
+				undo.UndoSource = source
+			}
 			applyEach(store, undo)
 		}
 	}
@@ -90,14 +130,14 @@ func TestUndoIsRememberedOutsideTheChain(t *testing.T) {
 
 	must.Get(s.Flush())
 	s = must.Get(kvcore.Open(file, kvcore.Defaults()))
-	if !s.IsUndoRecent(500) {
-		t.Error("the undo is not recent after a restart")
+	if got := s.RecentUndoSource(500); got != source {
+		t.Errorf("after a restart, the source is %d", got)
 	}
 
 	ineffective := must.Get(coordpb.OnBehalf("", 0, &pb.TxnRequest{}))
-	ineffective.Undo = true
+	ineffective.UndoSource = source
 	applyEach(s, put("c"), ineffective)
-	if s.IsUndoRecent(500) {
+	if s.RecentUndoSource(500) != 0 {
 		t.Error("the undo is still recent after another put")
 	}
 }

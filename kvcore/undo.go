@@ -10,44 +10,59 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// lastUndoKey, in bucket meta, holds the result of LastUndo, 8 bytes big-endian. The store needs no later format for it: a
+// lastUndoKey, in bucket meta, holds the fields of an undo, each 8 bytes big-endian. The store needs no later format for it: a
 // release that ignores it does not compact early.
 var lastUndoKey = []byte("coorddLastUndo")
 
-// LastUndo returns the last revision that a request with the mark of an undo has written, or 0.
-func (s *Store) LastUndo() int64 { return s.view.Load().lastUndo }
+// undo is what the store remembers of the requests with the mark of an undo. Nothing tells when one is finished.
+type undo struct {
+	written int64 // the last revision that one has written
+	source  int64 // the oldest revision from which one has read, and that was not compacted then
+}
 
-// IsUndoRecent reports whether the history has an undo after which puts have written fewer than this many bytes. It reads the
-// index of all history.
-func (s *Store) IsUndoRecent(bytes int64) bool {
+// LastUndo returns the last revision that a request with the mark of an undo has written, or 0.
+func (s *Store) LastUndo() int64 { return s.view.Load().lastUndo.written }
+
+// RecentUndoSource returns the revision that an unfinished undo would need. It returns 0 if that is compacted, or if puts have
+// written this many bytes since the last undo. It reads the index of all history.
+func (s *Store) RecentUndoSource(bytes int64) int64 {
 	v := s.view.Load()
-	if v.lastUndo <= max(v.compact, 0) {
-		return false
+	last := v.lastUndo
+	if last.source < max(v.compact, 1) {
+		return 0
 	}
 
-	for version := range v.index.Versions(v.lastUndo) {
-		if !version.Deleted && version.Written > v.lastUndo {
+	for version := range v.index.Versions(last.written) {
+		if !version.Deleted && version.Written > last.written {
 			bytes -= version.Bytes
 		}
 	}
-	return bytes > 0
+	if bytes <= 0 {
+		return 0
+	}
+	return last.source
 }
 
 // noteUndo follows each applied request.
 func (s *Store) noteUndo(req proto.Message) {
-	var isUndo bool
+	var source int64
 	switch r := req.(type) {
 	case *coordpb.Decoded:
-		isUndo = r.Undo
+		source = r.UndoSource
 	case *coordpb.UserRequest:
-		isUndo = r.Undo
+		source = r.UndoSource
 	}
 
 	hasWritten := s.current.revision == s.txn.Main
-	if isUndo && hasWritten {
-		s.current.lastUndo = s.current.revision
-		s.queue(backend.Meta, lastUndoKey, words(s.current.revision))
+	if source == 0 || !hasWritten {
+		return
 	}
+
+	if earlier := s.current.lastUndo.source; earlier >= max(s.current.compact, 1) { // two may run at the same time
+		source = min(source, earlier)
+	}
+	s.current.lastUndo = undo{written: s.current.revision, source: source}
+	s.queue(backend.Meta, lastUndoKey, words(s.current.revision, source))
 }
 
 func loadLastUndo(st *loaded, r *backend.Reader) error {
@@ -55,9 +70,9 @@ func loadLastUndo(st *loaded, r *backend.Reader) error {
 	if value == nil {
 		return nil
 	}
-	if len(value) != 8 {
+	if len(value) != 16 {
 		return fmt.Errorf("%w: %s has %d bytes", backend.ErrDamaged, lastUndoKey, len(value))
 	}
-	st.lastUndo = int64(binary.BigEndian.Uint64(value))
+	st.lastUndo = undo{written: int64(binary.BigEndian.Uint64(value)), source: int64(binary.BigEndian.Uint64(value[8:]))}
 	return nil
 }

@@ -96,7 +96,11 @@ func TestUndoThatFillsTheStore(t *testing.T) {
 	store := startSmallCluster(t)
 	source := store.fill(60)
 	store.coordctl("del", "--prefix", "/data/")
-	harness.MustExitWith(t, 1, store.args(store.undo(source)...), "database space exceeded")
+	harness.MustExitWith(t, 1, store.args(store.undo(source)...), "database space exceeded", "do not compact past")
+	report, _ := harness.Command(t, harness.Coordctl, store.args("status")...).Output() // it exits with the severity
+	if text := string(report); !strings.Contains(text, "may be unfinished") || strings.Contains(text, "coordctl compaction") {
+		t.Errorf("the remedy would end the undo:\n%s", text)
+	}
 
 	for _, quota := range []string{"64MiB", "128MiB"} {
 		time.Sleep(leaderLooks)

@@ -1090,9 +1090,9 @@ type UserRequest struct {
 	// older revision than the store's is refused.
 	AuthRevision uint64   `protobuf:"varint,2,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
 	Command      *Command `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
-	// undo says that the command restores earlier values of keys. It changes no result, so earlier releases can ignore it. Such a
-	// command is in a UserRequest even without authentication.
-	Undo          bool `protobuf:"varint,4,opt,name=undo,proto3" json:"undo,omitempty"`
+	// undo_source marks a command of an undo with the revision that the undo needs. It changes no result, so earlier releases can
+	// ignore it. Such a command is in a UserRequest even without authentication.
+	UndoSource    int64 `protobuf:"varint,4,opt,name=undo_source,json=undoSource,proto3" json:"undo_source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1148,11 +1148,11 @@ func (x *UserRequest) GetCommand() *Command {
 	return nil
 }
 
-func (x *UserRequest) GetUndo() bool {
+func (x *UserRequest) GetUndoSource() int64 {
 	if x != nil {
-		return x.Undo
+		return x.UndoSource
 	}
-	return false
+	return 0
 }
 
 // Member is the record of a member in the replicated store. The peer URLs are known from the start.
@@ -1573,12 +1573,13 @@ const file_coordpb_command_proto_rawDesc = "" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12\x16\n" +
 	"\x06closed\x18\x06 \x01(\bR\x06closed\",\n" +
 	"\x05Loans\x12#\n" +
-	"\x05loans\x18\x01 \x03(\v2\r.coordpb.LoanR\x05loans\"\x86\x01\n" +
+	"\x05loans\x18\x01 \x03(\v2\r.coordpb.LoanR\x05loans\"\x93\x01\n" +
 	"\vUserRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12#\n" +
 	"\rauth_revision\x18\x02 \x01(\x04R\fauthRevision\x12*\n" +
-	"\acommand\x18\x03 \x01(\v2\x10.coordpb.CommandR\acommand\x12\x12\n" +
-	"\x04undo\x18\x04 \x01(\bR\x04undo\"\xb4\x01\n" +
+	"\acommand\x18\x03 \x01(\v2\x10.coordpb.CommandR\acommand\x12\x1f\n" +
+	"\vundo_source\x18\x04 \x01(\x03R\n" +
+	"undoSource\"\xb4\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +

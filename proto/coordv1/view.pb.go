@@ -3543,6 +3543,8 @@ type HistoryReach struct {
 	BusiestPrefix []byte `protobuf:"bytes,3,opt,name=busiest_prefix,json=busiestPrefix,proto3" json:"busiest_prefix,omitempty"`
 	// awaits_upgrade says that the leader compacts nothing early, only because a member or an observer runs an earlier release.
 	AwaitsUpgrade bool `protobuf:"varint,4,opt,name=awaits_upgrade,json=awaitsUpgrade,proto3" json:"awaits_upgrade,omitempty"`
+	// undo_source is the revision that a recent undo needs if it is unfinished; otherwise 0. No early compaction passes it.
+	UndoSource    int64 `protobuf:"varint,5,opt,name=undo_source,json=undoSource,proto3" json:"undo_source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3603,6 +3605,13 @@ func (x *HistoryReach) GetAwaitsUpgrade() bool {
 		return x.AwaitsUpgrade
 	}
 	return false
+}
+
+func (x *HistoryReach) GetUndoSource() int64 {
+	if x != nil {
+		return x.UndoSource
+	}
+	return 0
 }
 
 // AutoCompaction has the flags --auto-compaction-mode and --auto-compaction-retention of a member.
@@ -4053,12 +4062,14 @@ const file_coordv1_view_proto_rawDesc = "" +
 	"\x05reach\x18\a \x01(\v2\x16.coord.v1.HistoryReachR\x05reach\x1aT\n" +
 	"\fMembersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
-	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"\xb2\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.coord.v1.AutoCompactionR\x05value:\x028\x01\"\xd3\x01\n" +
 	"\fHistoryReach\x12)\n" +
 	"\x10compact_revision\x18\x01 \x01(\x03R\x0fcompactRevision\x12\x1d\n" +
 	"\aseconds\x18\x02 \x01(\x03H\x00R\aseconds\x88\x01\x01\x12%\n" +
 	"\x0ebusiest_prefix\x18\x03 \x01(\fR\rbusiestPrefix\x12%\n" +
-	"\x0eawaits_upgrade\x18\x04 \x01(\bR\rawaitsUpgradeB\n" +
+	"\x0eawaits_upgrade\x18\x04 \x01(\bR\rawaitsUpgrade\x12\x1f\n" +
+	"\vundo_source\x18\x05 \x01(\x03R\n" +
+	"undoSourceB\n" +
 	"\n" +
 	"\b_seconds\"B\n" +
 	"\x0eAutoCompaction\x12\x12\n" +

@@ -29,6 +29,8 @@ type memberView struct {
 	running []uint64
 	// inPod says that the check runs in Kubernetes. It is set even if no member has answered.
 	inPod bool
+	// undoSource is that of coordv1.HistoryReach. Only the check of the space sets it.
+	undoSource int64
 }
 
 // member returns nil if no member has the ID.

@@ -81,6 +81,12 @@ func (v memberView) adviseShrink(p Problem) Problem {
 		p.Remedy = obstacle + " " + seeSpacePage
 		return p
 	}
+	if plan.compact && v.undoSource > 0 {
+		p.Remedy = fmt.Sprintf("An undo from revision %d may be unfinished, and a compaction would delete the rest of its keys. "+
+			"To finish it, raise the quota and run it again. If it is finished, compact the history. %s", v.undoSource, seeSpacePage)
+		return p
+	}
+
 	p.Remedy = "The members that work have room."
 	if plan.defragment {
 		p.Remedy = "Release the free space in the store files. No data is lost."

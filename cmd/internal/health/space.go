@@ -17,6 +17,7 @@ import (
 
 func judgeSpace(f *facts, found *findings) (State, string) {
 	view := f.members.value
+	view.undoSource = f.reach.GetUndoSource()
 	reporting := slices.DeleteFunc(sortedMembers(view), func(m *coordv1.MemberView) bool { return m.GetState().GetStatus() == nil })
 	if len(reporting) == 0 {
 		return Unknown, noView

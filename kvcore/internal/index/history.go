@@ -13,8 +13,8 @@ type Version struct {
 	Written  int64 // its main revision
 	Obsolete int64 // a compaction at this main revision or a later one forgets it; Never for a current value
 	Deleted  bool
-	KeyBytes int
-	Bytes    int64 // see RecordBytes
+	Key      []byte // must not be changed
+	Bytes    int64  // see RecordBytes
 }
 
 // Versions yields the versions that Usage counts as history, and the current values that were written after
@@ -29,7 +29,7 @@ func (s Reader) Versions(currentAfter int64) iter.Seq[Version] {
 // yieldVersions returns false if yield did.
 func (it *item) yieldVersions(currentAfter int64, yield func(Version) bool) bool {
 	describe := func(s state, replaced int64) Version {
-		v := Version{Written: s.main, Obsolete: replaced, Deleted: !s.live(), KeyBytes: len(it.key), Bytes: it.bytes(&s)}
+		v := Version{Written: s.main, Obsolete: replaced, Deleted: !s.live(), Key: it.key, Bytes: it.bytes(&s)}
 		if v.Deleted {
 			v.Obsolete = s.main
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -167,6 +168,10 @@ func callRestore(r cli.Request, ask *coordv1.RestoreRequest) (*coordv1.RestoreRe
 func (u *undo) stopped(r cli.Request, err error) error {
 	if u.written > 0 && !u.dryRun {
 		r.Notef("Stopped: %d written, and perhaps one more transaction. To continue, run the command again with --rev %d", u.written, u.from)
+	}
+	if errors.Is(rpctypes.Error(err), rpctypes.ErrNoSpace) && u.backup == "" {
+		return exit.WithAdvice(err, fmt.Sprintf("do not compact past revision %d, which this undo needs. With the default retention, the leader "+
+			"frees older history within a minute, so try again. If the store stays full, raise --quota-backend-bytes", u.from))
 	}
 	return err
 }

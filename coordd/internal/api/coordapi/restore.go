@@ -32,6 +32,7 @@ func (s *server) Restore(ctx context.Context, r *coordv1.RestoreRequest) (*coord
 	}
 	now := s.Store.Revision()
 	b := &restoreBatch{server: s.service, response: &coordv1.RestoreResponse{BaseRevision: cmp.Or(r.GetBaseRevision(), now), Revision: now}}
+	b.source = cmp.Or(r.GetRevision(), b.response.BaseRevision)
 	if err := b.fill(s.pairs(ctx, r, b.response.BaseRevision)); err != nil {
 		return nil, err
 	}
@@ -123,6 +124,7 @@ func (p keyPair) plan() (coordv1.RestoreOutcome, *pb.TxnRequest) {
 // restoreBatch is the work of one call of Restore.
 type restoreBatch struct {
 	server   *service
+	source   int64 // the oldest revision that the calls of one undo read
 	response *coordv1.RestoreResponse
 	writes   []restoreWrite
 }
@@ -173,7 +175,7 @@ func (b *restoreBatch) commit(ctx context.Context) error {
 		for _, w := range b.writes {
 			txn.Compare, txn.Success = append(txn.Compare, w.txn.Compare...), append(txn.Success, w.txn.Success...)
 		}
-		response, err := b.server.Undo(ctx, txn)
+		response, err := b.server.Undo(ctx, b.source, txn)
 		if err != nil {
 			return err
 		}

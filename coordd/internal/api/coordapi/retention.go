@@ -63,6 +63,7 @@ func (s *retentionServer) describe(ctx context.Context, seconds uint32) *coordv1
 func (s *retentionServer) reach(ctx context.Context) *coordv1.HistoryReach {
 	reach := &coordv1.HistoryReach{CompactRevision: max(s.Store.CompactRevision(), 0)}
 	reach.AwaitsUpgrade = s.Quota.RetentionIsUpperBound() && !s.AllMarkUndo()
+	reach.UndoSource = s.Quota.RecentUndoSource()
 
 	millis, err := s.Store.TimeOf(reach.CompactRevision)
 	if reach.CompactRevision == 0 || err != nil {

@@ -22,8 +22,8 @@ type operation struct {
 	reads        bool // it is no write
 	serializable bool // a read that may use an old state of this member
 
-	fallback *coordv1.FallbackRequest // whose transaction is the request, or nil: see fallback.go
-	undo     bool                     // the request restores earlier values: see Server.Undo
+	fallback   *coordv1.FallbackRequest // whose transaction is the request, or nil: see fallback.go
+	undoSource int64                    // see Server.Undo; 0 for other requests
 
 	current bool          // this member has applied everything that was acknowledged before the operation
 	raised  bool          // epochs were raised, unless alarms forbid it

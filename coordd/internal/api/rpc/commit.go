@@ -66,11 +66,11 @@ func Propose[R HeaderResponse](ctx context.Context, s *Server, r proto.Message) 
 	return response, nil
 }
 
-// Undo commits a transaction that restores earlier values of keys. The log marks it, so that the leader does not make room for
-// it by compacting those values.
-func (s *Server) Undo(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
+// Undo commits a transaction that restores earlier values of keys. The log marks it with the revision source, so that the
+// leader does not make room for it by compacting that.
+func (s *Server) Undo(ctx context.Context, source int64, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
 	o := writeOf(ctx, txn)
-	o.undo = true
+	o.undoSource = source
 	response, err := s.commit(&o)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (s *Server) command(o *operation) (proto.Message, error) {
 		return r, nil
 	case *pb.CompactionRequest, *pb.AlarmRequest:
 	default:
-		if !o.users.Enabled() && !o.undo {
+		if !o.users.Enabled() && o.undoSource == 0 {
 			return o.request, nil
 		}
 	}
@@ -108,6 +108,6 @@ func (s *Server) command(o *operation) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Undo = o.undo
+	r.UndoSource = o.undoSource
 	return &coordpb.Decoded{UserRequest: r, Request: o.request}, nil
 }

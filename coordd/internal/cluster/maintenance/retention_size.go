@@ -1,6 +1,10 @@
 package maintenance
 
-import "time"
+import (
+	"cmp"
+	"math"
+	"time"
+)
 
 // Each divisor names a part of the quota.
 const (
@@ -14,8 +18,8 @@ const (
 	minPutsDivisor = 64
 	// One compaction frees at most this part, and at most half of the history. During the alarm NOSPACE, this part must be free.
 	freedDivisor = 8
-	// Puts of this part must follow an undo before any early compaction, and a deletion before one for the file. So a
-	// deletion or an undo that fills the store stops it, and loses nothing within the retention.
+	// Puts of this part must follow an undo before an early compaction passes its source, and a deletion before one for the
+	// file passes it. So a deletion or an undo that fills the store stops it, and loses nothing within the retention.
 	keptDivisor = 32
 )
 
@@ -77,23 +81,29 @@ func (h *historySize) excess() (revision int64) {
 	if blocksAlarm || h.isGrowing() {
 		revision = h.excessInFile()
 	}
-	revision = max(revision, h.excessInMemory())
-
-	// The undo may be unfinished, and its source is not known.
-	if revision > 0 && h.Store.IsUndoRecent(h.keptBytes()) {
-		revision = 0
+	if inMemory := h.excessInMemory(); inMemory > revision {
+		revision = min(inMemory, h.limit())
 	}
-	if blocksAlarm && revision == 0 {
+
+	if blocksAlarm && revision <= max(h.Store.CompactRevision(), 0) {
 		h.inVainAt = h.Now()
 	}
 	return revision
 }
 
-func (h *historySize) keptBytes() int64 {
-	if h.quotaBytes < 0 {
+// limit returns the revision that no early compaction may pass, because an undo may be unfinished.
+func (h *historySize) limit() int64 {
+	return cmp.Or(h.Store.RecentUndoSource(keptBytes(h.quotaBytes)), math.MaxInt64)
+}
+
+// RecentUndoSource returns the revision that an undo needs if it is unfinished, or 0.
+func (q *Quota) RecentUndoSource() int64 { return q.Store.RecentUndoSource(keptBytes(q.AsMember())) }
+
+func keptBytes(quotaBytes int64) int64 {
+	if quotaBytes < 0 {
 		return DefaultQuotaBytes / keptDivisor
 	}
-	return h.quotaBytes / keptDivisor
+	return quotaBytes / keptDivisor
 }
 
 // excessInMemory reads the whole index of the history, so it waits until puts can have added a quarter of the limit.
@@ -111,7 +121,11 @@ func (h *historySize) excessInMemory() (revision int64) {
 func (h *historySize) excessInFile() (revision int64) {
 	h.crowdedSince = nil
 	free := min(h.quotaBytes/freedDivisor, h.Store.TotalUsage().History/2)
-	return h.Store.RevisionThatFrees(free, h.keptBytes())
+	revision, err := h.Store.RevisionThatFrees(free, keptBytes(h.quotaBytes), h.limit())
+	if err != nil {
+		h.Logger.Warn("cannot find the history to compact", "error", err)
+	}
+	return revision
 }
 
 // isGrowing reports whether a crowded file has used up a quarter of its remaining room, and not only through deletions.

@@ -85,10 +85,10 @@ func (s *sizedStore) deletePrefix(prefix string) {
 }
 
 // undo writes the first keys again, as coordctl undo does.
-func (s *sizedStore) undo(percents int) {
+func (s *sizedStore) undo(source int64, percents int) {
 	for i := range percents {
 		r := must.Get(coordpb.OnBehalf("", 0, putOf(i)))
-		r.Undo = true
+		r.UndoSource = source
 		s.write(r)
 	}
 }
@@ -128,14 +128,14 @@ func TestHistoryThatIsKeptInAFullStore(t *testing.T) {
 			s.overwrite(4)
 		}},
 		"all is deleted, and undone": {run: func(s *sizedStore) {
-			s.fill(45)
+			source := s.fill(45)
 			s.deletePrefix("")
-			s.undo(45)
+			s.undo(source, 45)
 		}},
 		"all is overwritten, and undone": {run: func(s *sizedStore) {
+			source := s.fill(30)
 			s.fill(30)
-			s.fill(30)
-			s.undo(30)
+			s.undo(source, 30)
 		}},
 		"a deletion raises the alarm": {run: func(s *sizedStore) {
 			s.fill(99)
@@ -144,9 +144,9 @@ func TestHistoryThatIsKeptInAFullStore(t *testing.T) {
 			s.raise(self)
 		}},
 		"an undo raises the alarm": {run: func(s *sizedStore) {
-			s.fill(60)
+			source := s.fill(60)
 			s.deletePrefix("")
-			s.undo(40)
+			s.undo(source, 40)
 			s.raise(self)
 		}},
 		"current keys fill it": {run: func(s *sizedStore) {
@@ -249,6 +249,43 @@ func TestDeletionOutlastsOlderHistory(t *testing.T) {
 	})
 }
 
+// TestUndoGetsTheRoomOfOlderHistory undoes a deletion in a store that early compactions keep nearly full.
+func TestUndoGetsTheRoomOfOlderHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSizedStore(t, newNode(t), smallQuota).start()
+		s.fill(25)
+		s.overwrite(53)
+		source := s.store.Revision()
+		s.deletePrefix("/data/")
+		s.undo(source, 22)
+		s.raise(self)
+
+		time.Sleep(10 * time.Second)
+		if compacted := s.store.CompactRevision(); compacted > source || s.usedPercent() >= 90 {
+			t.Errorf("compacted at revision %d, the source is %d, and %d %% of the quota are in use", compacted, source, s.usedPercent())
+		}
+	})
+}
+
+func TestStoreThatExpiredKeysHaveFilledGetsRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lease = 7
+		s := newSizedStore(t, newNode(t), smallQuota).start()
+		s.write(&pb.LeaseGrantRequest{ID: lease, TTL: 60})
+		for i := range 100 {
+			put := putOf(i)
+			put.Lease = lease
+			s.write(put)
+		}
+		s.raise(self)
+		s.write(&pb.LeaseRevokeRequest{ID: lease})
+
+		if time.Sleep(2 * time.Minute); s.usedPercent() >= 90 {
+			t.Errorf("%d %% of the quota are in use", s.usedPercent())
+		}
+	})
+}
+
 func TestStoreThatIsFullOfHistoryGetsRoom(t *testing.T) {
 	for _, current := range []int{0, 84} {
 		synctest.Test(t, func(t *testing.T) {
@@ -341,14 +378,14 @@ func TestInterruptedUndoKeepsItsSource(t *testing.T) {
 			s.write(&pb.PutRequest{Key: fmt.Appendf(nil, "/mistake/%0*d/", 1<<19, i)})
 		}
 		undo := must.Get(coordpb.OnBehalf("", 0, &pb.DeleteRangeRequest{Key: []byte("/mistake/"), RangeEnd: []byte("/mistake0")}))
-		undo.Undo = true
+		undo.UndoSource = 1
 		time.Sleep(time.Second)
 		s.write(undo)
 
-		if s.overwrite(100); s.store.CompactRevision() > 0 {
+		if s.overwrite(100); s.store.CompactRevision() > 1 {
 			t.Errorf("after 16 MiB of other puts: compacted at revision %d", s.store.CompactRevision())
 		}
-		if s.overwrite(400); s.store.CompactRevision() <= 0 {
+		if s.overwrite(400); s.store.CompactRevision() <= 1 {
 			t.Error("nothing is compacted after 80 MiB of other puts")
 		}
 	})
