@@ -134,6 +134,7 @@ func TestFullStoreWithUsersGetsAnEpochAfterARestart(t *testing.T) {
 	t.Parallel()
 	cfg := machine(t, "a")
 	cfg.BcryptCost = 4
+	cfg.DefaultRetention = false // with one, the leader would end the alarm
 	server, stop := serveUntilCleanup(t, cfg)
 	ctx, root := t.Context(), connectTo(t, server)
 	must := func(_ any, err error) {

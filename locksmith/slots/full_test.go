@@ -19,6 +19,7 @@ import (
 
 func raiseNoSpace(t *testing.T, c *clientv3.Client) {
 	t.Helper()
+	coorddtest.KeepAlarms(t, c.ActiveConnection())
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}
 	if _, err := pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(t.Context(), alarm); err != nil {
 		t.Fatal(err)
