@@ -1,27 +1,39 @@
 package coordd
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/transport/peer"
+	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// A port is open if anyone on the network can read and change all keys through it. A new cluster with an open port needs AllowOpen,
-// whether it is empty or restored. A machine with Join listens on the network although no setting says so. Therefore it also
-// needs AllowOpen to move such a port from loopback to the network. A cluster that is open already keeps running and growing:
-// a refusal would turn an upgrade into an outage.
+// A port is open if anyone on the network can read and change all keys through it. A machine needs AllowOpen to give a cluster its
+// first open port. It would do so if it
+//
+//   - starts a new cluster, empty or restored;
+//   - moves a port from loopback to the network with Join, which listens there although no setting says so;
+//   - observes a cluster that has no open port, as the gRPC proxy does too.
+//
+// A cluster that is open already keeps running and growing: a refusal would turn an upgrade into an outage.
 
-// guardsAgainstOpening reports whether this machine must refuse to open a store to the network.
-func (c *Config) guardsAgainstOpening() bool { return !c.hasSecret() && !c.AllowOpen }
+// askOpenTimeout limits how long an observer with an open port waits for a machine that is open too.
+const askOpenTimeout = 10 * time.Second
 
-// openURLs returns the URLs of the open ports of a machine without a secret. Users protect only the client port.
+// openURLs returns the URLs of the open ports. Users protect only the client port, and with AllowPlain the secret protects none.
 func (c *Config) openURLs(p *ports, hasUsers bool) (clients, peers []string) {
+	if c.onlySecret() {
+		return nil, nil
+	}
 	if !hasUsers {
 		clients = unguarded(p.clients, &c.ClientTLS)
 	}
@@ -61,19 +73,22 @@ func onNetwork(urls []string) bool {
 
 // checkFounding refuses to found an empty cluster with an open port.
 func (c *Config) checkFounding(p *ports) error {
-	if !c.guardsAgainstOpening() {
+	if c.AllowOpen {
 		return nil
 	}
-	return refuseOpen("this machine does not start a new cluster", slices.Concat(c.openURLs(p, false)))
+	return c.refuseOpen("this machine does not start a new cluster", slices.Concat(c.openURLs(p, false)))
 }
 
 // admitOpenPorts refuses data that this start would open to the network.
 func (c *Config) admitOpenPorts(p *ports, data *storage.Storage, log *slog.Logger) error {
-	if !c.guardsAgainstOpening() || data.Observes() {
+	switch {
+	case c.AllowOpen:
 		return nil
-	}
-
-	if data.Store == nil {
+	case c.observes():
+		return c.checkObserving(p, data)
+	case data.Observes(): // it has joined with Join, and may become a member
+		return nil
+	case data.Store == nil:
 		// Only the search shows whether a cluster exists, and it may wait long for the other machines.
 		if err := c.checkFounding(p); err != nil {
 			log.Warn("this machine can only join a cluster that is open already", "why", err)
@@ -84,11 +99,43 @@ func (c *Config) admitOpenPorts(p *ports, data *storage.Storage, log *slog.Logge
 	clients, peers := c.openURLs(p, data.Store.Auth().Enabled())
 	switch {
 	case data.BeginsCluster(): // as after a restore
-		return refuseOpen("this machine does not start a new cluster with the data in "+c.dataDir(), slices.Concat(clients, peers))
+		return c.refuseOpen("this machine does not start a new cluster with the data in "+c.dataDir(), slices.Concat(clients, peers))
 	case c.joins():
 		return c.checkNotMovedToNetwork(data, clients, peers)
 	}
 	return nil
+}
+
+// checkObserving refuses the open ports of an observer with Observe, unless a source or a member has an open port too. It does so
+// at every start: the observer has no vote, and its copy may be in memory, so that nothing tells a restart from a first start.
+func (c *Config) checkObserving(p *ports, data *storage.Storage) error {
+	check := func(hasUsers bool) error {
+		return c.refuseOpen("this observer or proxy does not open its cluster to the network", slices.Concat(c.openURLs(p, hasUsers)))
+	}
+	if check(false) == nil { // whatever the cluster says
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), askOpenTimeout)
+	defer cancel()
+
+	// The copy may be empty or old, so only the others know whether there are users.
+	refusal := ErrNoSource
+	asked := slices.Concat(member.At(c.Observe), data.Store.Members())
+	_, err := peer.Members(ctx, p.security.peer.Dial, asked, func(answer *coordpb.MembersResponse) error {
+		switch {
+		case answer.GetClusterId() != data.ClusterID: // it says nothing about this cluster
+		case answer.GetClosed():
+			refusal = check(answer.GetHasUsers())
+		default:
+			return nil
+		}
+		return refusal
+	})
+	if errors.Is(err, peer.ErrNoAnswer) {
+		return fmt.Errorf("%w: %w", ErrNoSource, err)
+	}
+	return err
 }
 
 // checkNotMovedToNetwork refuses those open URLs of a machine with Join that its cluster has not had on the network before.
@@ -105,7 +152,7 @@ func (c *Config) checkNotMovedToNetwork(data *storage.Storage, clients, peers []
 
 	// What a single member has advertised proves nothing, because nobody had to reach it there.
 	if len(members) == 1 && c.resolver != nil && !c.resolver.wasOnNetwork() {
-		return refuseOpen("this member has so far run alone, and does not move to the network", slices.Concat(clients, peers))
+		return c.refuseOpen("this member has so far run alone, and does not move to the network", slices.Concat(clients, peers))
 	}
 
 	var opened []string
@@ -115,16 +162,27 @@ func (c *Config) checkNotMovedToNetwork(data *storage.Storage, clients, peers []
 	if onNetwork(c.InitialAdvertisePeerURLs) && !onNetwork(member.PeerURLs(members)) {
 		opened = append(opened, peers...)
 	}
-	return refuseOpen("this member has so far listened on loopback, and does not move to the network", opened)
+	return c.refuseOpen("this member has so far listened on loopback, and does not move to the network", opened)
 }
 
 // refuseOpen returns the refusal to serve at open listen URLs, or nil if there are none.
-func refuseOpen(refusal string, urls []string) error {
+func (c *Config) refuseOpen(refusal string, urls []string) error {
 	if len(urls) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s: anyone who reaches %s could read and change all keys. "+
-		"Run 'coordctl secret new /etc/coordd/secret', copy that file to all machines, and name it in --secret-file (COORDD_SECRET_FILE): "+
-		"see docs/guides/cluster.md. With your own CA, give https URLs, --trusted-ca-file and --peer-trusted-ca-file instead. "+
-		"For an open cluster, give --allow-open (COORDD_ALLOW_OPEN=true)", ErrConfig, refusal, strings.Join(urls, " or "))
+	return fmt.Errorf("%w: %s: anyone who reaches %s could read and change all keys. %s. "+
+		"For an open cluster, give --allow-open (COORDD_ALLOW_OPEN=true)", ErrConfig, refusal, strings.Join(urls, " or "), c.adviseClosing())
+}
+
+// adviseClosing says how to protect the open ports of this machine, without a final period.
+func (c *Config) adviseClosing() string {
+	switch {
+	case c.AllowPlain:
+		return "Remove --allow-plain, and write https in all URLs: that flag is only for the move of a running open cluster to a secret"
+	case c.observes():
+		return "Listen on loopback, or require certificates: give --cert-file, --key-file, --trusted-ca-file, and https in all URLs. " +
+			"If the cluster has a secret, give --secret-file instead. See docs/reference/authentication.md#open-clusters"
+	}
+	return "Run 'coordctl secret new /etc/coordd/secret', copy that file to all machines, name it in --secret-file (COORDD_SECRET_FILE), " +
+		"and write https in all URLs: see docs/guides/cluster.md. With your own CA, give https URLs, --trusted-ca-file and --peer-trusted-ca-file instead"
 }

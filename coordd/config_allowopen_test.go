@@ -10,6 +10,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/certs/certtest"
 	"github.com/coordd/coordd/coordd/datatool"
+	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/secret"
 )
 
@@ -42,6 +43,15 @@ func withNetworkPorts(t *testing.T, cfg Config, names ...string) Config {
 // wantOpenRefused checks that a start fails because of an open port, and names the ways to continue.
 func wantOpenRefused(t *testing.T, cfg Config) {
 	t.Helper()
+	advice := "COORDD_SECRET_FILE"
+	if cfg.AllowPlain {
+		advice = "Remove --allow-plain"
+	}
+	wantPortRefused(t, cfg, "does not start a new cluster", advice)
+}
+
+func wantPortRefused(t *testing.T, cfg Config, refusal, advice string) {
+	t.Helper()
 	s, err := Start(cfg, quiet)
 	if err == nil {
 		s.Stop()
@@ -49,11 +59,17 @@ func wantOpenRefused(t *testing.T, cfg Config) {
 	if !errors.Is(err, ErrConfig) {
 		t.Fatalf("Start: %v, want a refusal", err)
 	}
-	for _, want := range []string{"does not start a new cluster", "://192.0.2.1:2379", "COORDD_SECRET_FILE", "COORDD_ALLOW_OPEN"} {
+	for _, want := range []string{refusal, "://192.0.2.1:2379", advice, "COORDD_ALLOW_OPEN"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("the refusal lacks %q: %v", want, err)
 		}
 	}
+}
+
+// moving returns cfg as in the first step of the move to a secret.
+func moving(cfg Config, secretFile string) Config {
+	cfg.SecretFile, cfg.AllowPlain = secretFile, true
+	return cfg
 }
 
 // serveAndStop runs a member until it is ready.
@@ -78,7 +94,7 @@ func TestWhichSettingsMayFoundACluster(t *testing.T) {
 	own := ca.Issue(t, dir, "member", "member", nil)
 	offered := TLS{CertFile: own.CertFile, KeyFile: own.KeyFile}
 	required := TLS{CertFile: own.CertFile, KeyFile: own.KeyFile, TrustedCAFile: ca.File}
-	secure := []string{"https://127.0.0.1:0"}
+	secure, file := []string{"https://127.0.0.1:0"}, secretFile(t, secret.New())
 
 	for name, c := range map[string]struct {
 		onNetwork string // the port
@@ -92,12 +108,14 @@ func TestWhichSettingsMayFoundACluster(t *testing.T) {
 		"clients need no proof":  {"client", func(c *Config) { c.ListenClientURLs, c.ClientTLS = secure, offered }, true},
 		"members need no proof":  {"peer", func(c *Config) { c.ListenPeerURLs, c.PeerTLS = secure, TLS{Auto: true} }, true},
 		"a port that has no TLS": {"client", func(c *Config) { c.ClientTLS = required }, true},
+		"--allow-plain":          {"client", func(c *Config) { *c = moving(*c, file) }, true},
 
-		"--allow-open":            {"client", func(c *Config) { c.AllowOpen = true }, false},
-		"only metrics":            {"metrics", func(c *Config) { c.ListenMetricsURLs = []string{freeURL(t)} }, false},
-		"certificates of clients": {"client", func(c *Config) { c.ListenClientURLs, c.ClientTLS = secure, required }, false},
-		"certificates of members": {"peer", func(c *Config) { c.ListenPeerURLs, c.PeerTLS = secure, required }, false},
-		"a secret":                {"client", func(c *Config) { *c = withSecret(t, *c, secret.New()) }, false},
+		"--allow-plain --allow-open": {"client", func(c *Config) { *c = moving(*c, file); c.AllowOpen = true }, false},
+		"--allow-open":               {"client", func(c *Config) { c.AllowOpen = true }, false},
+		"only metrics":               {"metrics", func(c *Config) { c.ListenMetricsURLs = []string{freeURL(t)} }, false},
+		"certificates of clients":    {"client", func(c *Config) { c.ListenClientURLs, c.ClientTLS = secure, required }, false},
+		"certificates of members":    {"peer", func(c *Config) { c.ListenPeerURLs, c.PeerTLS = secure, required }, false},
+		"a secret":                   {"client", func(c *Config) { *c = withSecret(t, *c, secret.New()) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := machine(t, "a")
@@ -128,6 +146,7 @@ func TestRestoredClusterIsNotOpenByAccident(t *testing.T) {
 	forced.ForceNewCluster, allowed.AllowOpen = true, true
 	wantOpenRefused(t, withNetworkPorts(t, restored, "client"))
 	wantOpenRefused(t, withNetworkPorts(t, forced, "client"))
+	wantOpenRefused(t, withNetworkPorts(t, moving(restored, secretFile(t, secret.New())), "client"))
 	wantOpenRefused(t, withNetworkPorts(t, restored, "peer")) // a refused start is no precedent
 
 	serveAndStop(t, withNetworkPorts(t, allowed, "client", "peer"))
@@ -164,4 +183,98 @@ func TestOpenClusterRestartsAndGrows(t *testing.T) {
 
 	c.stop(1)
 	serveAndStop(t, withNetworkPorts(t, b, "peer"))
+}
+
+func TestOpenClusterMovesToASecretAndGrowsMeanwhile(t *testing.T) {
+	a, added, observer, file := machine(t, "a"), machine(t, "added"), machine(t, "o"), secretFile(t, secret.New())
+	a.StrictReconfigCheck = false
+	founder := a
+	founder.AllowOpen = true
+	serveAndStop(t, withNetworkPorts(t, founder, "peer"))
+
+	s, _ := serveUntilCleanup(t, withNetworkPorts(t, moving(a, file), "peer"))
+	observer.Observe = a.ListenPeerURLs
+	serveAndStop(t, withNetworkPorts(t, moving(observer, file), "client", "peer"))
+
+	_, err := connectTo(t, s).MemberAddAsLearner(t.Context(), added.ListenPeerURLs)
+	check(t, err)
+	added.InitialCluster, added.InitialClusterState = "a="+a.ListenPeerURLs[0]+",added="+added.ListenPeerURLs[0], "existing"
+	serveAndStop(t, withNetworkPorts(t, moving(added, file), "client", "peer"))
+}
+
+func TestObserverDoesNotOpenItsCluster(t *testing.T) {
+	dir := t.TempDir()
+	ca := certtest.NewCA(t, dir, "ca")
+	own := ca.Issue(t, dir, "member", "member", nil)
+	required := TLS{CertFile: own.CertFile, KeyFile: own.KeyFile, TrustedCAFile: ca.File}
+	line := secret.New()
+
+	certifyClients := func(c *Config) { c.ListenClientURLs, c.ClientTLS = []string{"https://127.0.0.1:0"}, required }
+	certifyPeers := func(c *Config) {
+		c.ListenPeerURLs, c.PeerTLS = member.AllWithTLS(c.ListenPeerURLs), required
+		c.InitialAdvertisePeerURLs = c.ListenPeerURLs
+	}
+	certify := func(c *Config) { certifyClients(c); certifyPeers(c) }
+	giveSecret := func(c *Config) { *c = withSecret(t, *c, line) }
+	allowPlain := func(c *Config) { giveSecret(c); c.AllowPlain = true }
+	keep := func(*Config) {}
+
+	for name, c := range map[string]struct {
+		member, observer     func(*Config)
+		ofMember, ofObserver string // the ports on the network
+		hasUsers             bool
+		advice               string // of the refusal, if there is one
+	}{
+		"certificates":             {certify, certifyPeers, "client peer", "client", false, "--trusted-ca-file"},
+		"a cluster on loopback":    {keep, keep, "", "client", false, "Listen on loopback"},
+		"--allow-plain":            {giveSecret, allowPlain, "client peer", "client", false, "Remove --allow-plain"},
+		"users, but the peer port": {keep, keep, "client", "peer", true, "--trusted-ca-file"},
+
+		"--allow-open":              {certify, func(c *Config) { certifyPeers(c); c.AllowOpen = true }, "client peer", "client", false, ""},
+		"an observer on loopback":   {certify, certifyPeers, "client peer", "", false, ""},
+		"certificates of its own":   {certify, certify, "client peer", "client peer", false, ""},
+		"a secret":                  {giveSecret, giveSecret, "client peer", "client peer", false, ""},
+		"users":                     {certifyPeers, certifyPeers, "client peer", "client", true, ""},
+		"a cluster open to clients": {certifyPeers, certifyPeers, "client peer", "client", false, ""},
+		"a cluster open to peers":   {certifyClients, keep, "client peer", "client", false, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			source, observer := machine(t, "a"), machine(t, "o")
+			c.member(&source)
+			c.observer(&observer)
+			source.AllowOpen, observer.Observe = true, source.ListenPeerURLs
+			if c.hasUsers {
+				enableUsers(t, source)
+			}
+			serveUntilCleanup(t, withNetworkPorts(t, source, strings.Fields(c.ofMember)...))
+
+			onNetwork := strings.Fields(c.ofObserver)
+			if c.advice == "" {
+				serveAndStop(t, withNetworkPorts(t, observer, onNetwork...))
+				return
+			}
+
+			const refusal = "does not open its cluster"
+			wantPortRefused(t, withNetworkPorts(t, observer, onNetwork...), refusal, c.advice)
+			serveAndStop(t, observer) // on loopback; the copy that it leaves is no precedent
+			wantPortRefused(t, withNetworkPorts(t, observer, onNetwork...), refusal, c.advice)
+		})
+	}
+}
+
+// enableUsers runs a member for that purpose. A client could not reach it at the address that withNetworkPorts claims.
+func enableUsers(t *testing.T, cfg Config) {
+	t.Helper()
+	cfg.BcryptCost = 4
+	s, stop := serveUntilCleanup(t, cfg)
+	defer stop()
+	client := connectTo(t, s)
+	defer client.Close()
+
+	_, err := client.UserAdd(t.Context(), "root", "password")
+	check(t, err)
+	_, err = client.UserGrantRole(t.Context(), "root", "root")
+	check(t, err)
+	_, err = client.AuthEnable(t.Context())
+	check(t, err)
 }

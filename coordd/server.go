@@ -96,16 +96,17 @@ func (s *Server) start(cfg *Config) (err error) {
 	}
 	data := cfg.forStorage(s.ports.security.peer.Dial, s.log)
 	data.FoundingRefusal = cfg.checkFounding(s.ports)
+	data.IsClosed = func(hasUsers bool) bool { return len(slices.Concat(cfg.openURLs(s.ports, hasUsers))) == 0 }
 	if s.storage, err = storage.Open(data); err != nil {
 		return err
 	}
 	if err := cfg.admitEmptySecret(s.storage, s.log); err != nil {
 		return err
 	}
-	if err := cfg.admitAllowPlain(s.storage); err != nil {
+	if err := cfg.admitOpenPorts(s.ports, s.storage, s.log); err != nil {
 		return err
 	}
-	if err := cfg.admitOpenPorts(s.ports, s.storage, s.log); err != nil {
+	if err := cfg.admitAllowPlain(s.storage); err != nil {
 		return err
 	}
 	s.followAddress(cfg)

@@ -14,9 +14,12 @@ func (c *Config) unprotected(hasUsers bool) (all []string) {
 	if c.ClientTLS.Enabled() || c.PeerTLS.Enabled() {
 		page = "See docs/guides/tls.md."
 	}
+	const finishMove = "Finish the move to the secret: 'coordctl secret status' shows the next step."
 	switch {
+	case c.AllowPlain && hasUsers:
+		return []string{"With --allow-plain, the client port accepts passwords without TLS, and anyone who reaches the peer port can replace the whole store. " + finishMove}
 	case c.AllowPlain:
-		return []string{"With --allow-plain, anyone who reaches the peer port can replace the whole store. Finish the move to the secret: 'coordctl secret status' shows the next step."}
+		return []string{"With --allow-plain, anyone who reaches the client port or the peer port can read and change all keys. " + finishMove}
 	case c.hasSecret():
 		return nil
 	}

@@ -46,3 +46,16 @@ func TestUnprotected(t *testing.T) {
 		})
 	}
 }
+
+func TestWarningOfAllowPlainNamesBothPorts(t *testing.T) {
+	cfg := Defaults()
+	cfg.SecretFile, cfg.AllowPlain = "secret", true
+	for hasUsers, want := range map[bool]string{
+		false: "the client port or the peer port can read and change all keys",
+		true:  "the peer port can replace the whole store",
+	} {
+		if got := cfg.unprotected(hasUsers); len(got) != 1 || !strings.Contains(got[0], want) {
+			t.Errorf("with users %t: %q, want %q", hasUsers, got, want)
+		}
+	}
+}

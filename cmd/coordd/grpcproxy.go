@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -51,13 +52,18 @@ flags are those of 'etcd grpc-proxy start'.
 
 It copies the store from the members' peer URLs, which it gets from --endpoints.
 So it must reach those URLs too, and --cert must be valid there.
-'coordd --observe' starts the same with more settings and a copy on disk.`,
+'coordd --observe' starts the same with more settings and a copy on disk.
+
+The proxy acts with its own credentials. So an address other than loopback needs
+users, --secret-file, --trusted-ca-file or --allow-open, unless the cluster is
+open already.`,
 		Example: `  coordd grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 --secret-file /etc/coordd/secret \
     --listen-addr 127.0.0.1:23790 --advertise-client-url 127.0.0.1:23790
 
-  # the cluster needs a certificate, and clients of the proxy use TLS
+  # the cluster needs a certificate, and so do the clients of the proxy
   coordd grpc-proxy start --endpoints https://10.0.0.1:2379 --cacert ca.pem --cert peer.pem --key peer-key.pem \
-    --listen-addr 10.0.0.9:23790 --advertise-client-url https://10.0.0.9:23790 --cert-file proxy.pem --key-file proxy-key.pem
+    --listen-addr 10.0.0.9:23790 --advertise-client-url https://10.0.0.9:23790 \
+    --cert-file proxy.pem --key-file proxy-key.pem --trusted-ca-file ca.pem
 
   # a program that sees only the keys below team-a/, without that prefix
   coordd grpc-proxy start --secret-file /etc/coordd/secret --namespace team-a/`,
@@ -77,6 +83,7 @@ func (s *proxySettings) run(ctx context.Context, flags *pflag.FlagSet, stderr io
 	if err := s.checkSecretFlag(flags); err != nil {
 		return err
 	}
+	s.allowOpenAsEtcd(os.Args[0], flags)
 	if s.debug {
 		s.log.level = "debug"
 	}
@@ -122,7 +129,7 @@ func (s *proxySettings) bind(f *pflag.FlagSet) {
 	asForMembers := newFlagSet()
 	bindFlags(asForMembers, &s.settings)
 	for _, name := range []string{
-		"secret-file", "allow-plain", "client-names", "client-crl-file", "self-signed-cert-validity", "tls-min-version", "tls-max-version", "enable-pprof", "max-concurrent-streams",
+		"secret-file", "allow-plain", "allow-open", "client-names", "client-crl-file", "self-signed-cert-validity", "tls-min-version", "tls-max-version", "enable-pprof", "max-concurrent-streams",
 		"grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout",
 	} {
 		f.AddFlag(asForMembers.Lookup(name))
@@ -191,6 +198,7 @@ var proxyNames = strings.NewReplacer(
 	"--listen-client-urls", "--listen-addr", "--advertise-client-urls", "--advertise-client-url", "--listen-metrics-urls", "--metrics-addr", "--max-request-bytes", "--max-send-bytes",
 	"--cipher-suites", "--listen-cipher-suites", "--peer-client-cert-file", "--cert", "--peer-client-key-file", "--key",
 	"--peer-trusted-ca-file", "--cacert",
+	" (COORDD_ALLOW_OPEN=true)", "", // the proxy reads no variables
 )
 
 // findTimeout limits how long the proxy looks for the members.

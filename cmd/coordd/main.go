@@ -88,10 +88,12 @@ It waits for a late VPN or DNS, and follows when its address changes. Flags such
 as --listen-peer-urls override its choice.
 
 A machine needs a secret, certificates that both ports require, or --allow-open
-to start a new cluster on the network, even from a backup. With --join, so does
-a member that has so far run alone or on loopback. A machine that restarts in an
-open cluster, or joins one, only logs a warning. So does one that is started
-under the name etcd, without --join.
+to start a new cluster on the network, even from a backup. A secret with
+--allow-plain does not count. The same holds for a member with --join that has
+so far run alone or on loopback, and for an observer with --observe whose
+cluster is not open. A machine that restarts in an open cluster, or joins one,
+only logs a warning. So does one that is started under the name etcd, without
+--join.
 
 An observer with --observe copies from one of those URLs, if possible not from
 the leader. If none answers, it tries the members that its copy names. It opens

@@ -130,3 +130,25 @@ func TestNameEtcdStartsAnOpenCluster(t *testing.T) {
 	harness.StartReady(t, m.Member, everywhere...)
 	harness.AwaitLog(t, m.Member, openWarning)
 }
+
+func TestProxyDoesNotOpenItsCluster(t *testing.T) {
+	t.Parallel()
+	m := newOpenMachine(t, newNetwork(t), "alone")
+	harness.StartReady(t, m.Member)
+
+	proxy := &cluster.Member{Name: "proxy", Program: m.Program, Launch: m.Launch, LogFile: filepath.Join(t.TempDir(), "log")}
+	proxy.Flags = []string{"grpc-proxy", "start", "--listen-addr=0.0.0.0:23790"}
+	harness.KillOnCleanup(t, proxy)
+	testenv.Must(t, proxy.Start())
+	harness.ExpectExit(t, proxy, "does not open its cluster to the network: anyone who reaches http://0.0.0.0:23790", "--allow-open")
+
+	harness.StartReady(t, proxy, "--allow-open")
+	proxy.Stop()
+
+	program, err := filepath.Abs(m.Program)
+	testenv.Must(t, err)
+	proxy.Program = filepath.Join(t.TempDir(), "etcd")
+	testenv.Must(t, os.Symlink(program, proxy.Program))
+	harness.StartReady(t, proxy)
+	m.ctl("--endpoints", m.host.Address+":23790", "put", "fruit", "pear")
+}

@@ -30,11 +30,12 @@ func (s *Storage) Describe(hasLeader bool) *coordpb.Machine {
 
 // Answer returns the answer to another machine's call of Members.
 func (s *Storage) Answer(r *coordpb.MembersRequest, hasLeader bool) *coordpb.MembersResponse {
-	caller := r.GetCaller()
+	caller, hasUsers := r.GetCaller(), s.Store.Auth().Enabled()
 	return &coordpb.MembersResponse{
 		ClusterId: s.ClusterID, Members: s.Store.Members(), Machine: s.Describe(hasLeader),
 		Removed: caller.GetClusterId() == s.ClusterID && s.ConfirmsRemoval(caller.GetId(), hasLeader),
 		Callers: s.callers.Exchange(time.Now(), caller),
+		Closed:  s.IsClosed != nil && s.IsClosed(hasUsers), HasUsers: hasUsers,
 	}
 }
 
