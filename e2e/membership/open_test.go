@@ -152,3 +152,20 @@ func TestProxyDoesNotOpenItsCluster(t *testing.T) {
 	harness.StartReady(t, proxy)
 	m.ctl("--endpoints", m.host.Address+":23790", "put", "fruit", "pear")
 }
+
+func TestAllowPlainFoundsNoClusterButMovesOne(t *testing.T) {
+	t.Parallel()
+	net := newNetwork(t)
+	founder, joiner := newOpenMachine(t, net, "founder"), newOpenMachine(t, net, "joiner")
+	join := "--join=" + founder.host.Address
+	moving := []string{join, "--secret-file", harness.NewSecretFile(t), "--allow-plain"}
+
+	testenv.Must(t, founder.Start(moving...))
+	harness.ExpectExit(t, founder.Member, "does not start a new cluster", "Remove --allow-plain", "COORDD_ALLOW_OPEN")
+
+	harness.StartReady(t, founder.Member, join, "--allow-open")
+	founder.Stop()
+	harness.StartReady(t, founder.Member, moving...)
+	harness.StartReady(t, joiner.Member, moving...)
+	harness.AwaitLog(t, joiner.Member, "the client port or the peer port")
+}
