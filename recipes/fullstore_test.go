@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/reserved"
 	"github.com/coordd/coordd/recipes/internal/keys"
@@ -35,7 +35,7 @@ func (f *fixture) fill() (free func()) {
 			f.Fatal(err)
 		}
 	}
-	coorddtest.KeepAlarms(f.T, f.client.ActiveConnection())
+	testenv.KeepAlarms(f.T, f.client.ActiveConnection())
 	alarm(pb.AlarmRequest_ACTIVATE)
 	return func() { alarm(pb.AlarmRequest_DEACTIVATE) }
 }

@@ -63,7 +63,7 @@ func runScripts(t *testing.T, pattern, endpoint string) {
 	}
 	// fill raises the alarm of a full store.
 	fill := func(ts *testscript.TestScript, _ bool, _ []string) {
-		coorddtest.KeepAlarms(t, client.ActiveConnection())
+		testenv.KeepAlarms(t, client.ActiveConnection())
 		alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}
 		_, err := pb.NewMaintenanceClient(client.ActiveConnection()).Alarm(t.Context(), alarm)
 		ts.Check(err)

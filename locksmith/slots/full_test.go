@@ -14,12 +14,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
 func raiseNoSpace(t *testing.T, c *clientv3.Client) {
 	t.Helper()
-	coorddtest.KeepAlarms(t, c.ActiveConnection())
+	testenv.KeepAlarms(t, c.ActiveConnection())
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}
 	if _, err := pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(t.Context(), alarm); err != nil {
 		t.Fatal(err)

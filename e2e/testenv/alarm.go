@@ -1,4 +1,4 @@
-package coorddtest
+package testenv
 
 import (
 	"testing"
