@@ -18,7 +18,7 @@ const versionMemoryBytes = 64
 type weighted struct{ revision, bytes int64 }
 
 // RevisionThatFrees returns the lowest revision at which a compaction frees freeBytes of [index.Usage.History], or else as
-// much as it may. It may not pass the revision limit. Nor may it pass a deletion that an undo could take back, until
+// much as it may. It may not pass the revision limit. Nor may it reach a deletion that an undo could take back, until
 // keepBytes of puts have followed that. The result is 0 if that leaves nothing to free. It reads the index of all that was
 // written since the last compaction.
 func (s *Store) RevisionThatFrees(freeBytes, keepBytes, limit int64) (int64, error) {
@@ -40,9 +40,9 @@ func (s *Store) RevisionThatFrees(freeBytes, keepBytes, limit int64) (int64, err
 			recent = endOfOldest(puts, putBytes-keepBytes)
 		}
 		wanted := endOfOldest(obsolete, freeBytes) + 1 // the tombstones of the compact revision itself stay in the file
-		end := r.firstUndoableDeletion(recent, min(wanted, limit))
+		highest := r.beforeUndoableDeletions(recent, min(wanted, limit))
 
-		obsolete = slices.DeleteFunc(obsolete, func(w weighted) bool { return w.revision >= end })
+		obsolete = slices.DeleteFunc(obsolete, func(w weighted) bool { return w.revision >= highest })
 		if len(obsolete) == 0 {
 			return 0
 		}
@@ -50,25 +50,26 @@ func (s *Store) RevisionThatFrees(freeBytes, keepBytes, limit int64) (int64, err
 	})
 }
 
-// firstUndoableDeletion returns the first revision from from on that has deleted a key which an undo would restore, but at most
-// end. So keys whose lease has expired, and the items of a drained queue, do not keep a store full.
-func (r *readTxn) firstUndoableDeletion(from, end int64) int64 {
+// beforeUndoableDeletions lowers a revision until it precedes each deletion, from the revision from on, that an undo could take
+// back. Keys whose lease has expired, and the items of a drained queue, do not count, so they do not keep a store full.
+func (r *readTxn) beforeUndoableDeletions(from, revision int64) int64 {
 	for version := range r.view.index.Versions(index.Never) {
-		if from >= end {
+		if revision < from {
 			break
 		}
-		isBetween := from <= version.Written && version.Written < end
+		isBetween := from <= version.Written && version.Written <= revision
 		if !version.Deleted || !isBetween {
 			continue
 		}
 
-		deleted := r.get(version.Key, version.Written-1)
+		source := version.Written - 1
+		deleted := r.get(version.Key, source)
 		isOrdinary := deleted != nil && deleted.Lease == 0
 		if isOrdinary && !reserved.IsCoordination(deleted.Key, deleted.Value) {
-			end = version.Written
+			revision = source
 		}
 	}
-	return end
+	return revision
 }
 
 // RevisionThatLimitsMemory returns 0 while the old versions take at most limitBytes of memory. Otherwise it returns the

@@ -89,23 +89,47 @@ func TestOnlyDeletionsThatUndoRestoresAreKept(t *testing.T) {
 	}
 }
 
-func TestEarlierSourceOfTwoUndosIsKept(t *testing.T) {
-	s := openMemory(t)
+// TestRecentDeletionStaysUndoable deletes keys amid random writes, and asks to free any amount.
+func TestRecentDeletionStaysUndoable(t *testing.T) {
+	rng := rand.New(rand.NewPCG(3, 4))
+	for range 100 {
+		s := openMemory(t)
+		churn := func() {
+			for range rng.IntN(4) {
+				key := fmt.Appendf(nil, "/coordd/locks/%d", rng.IntN(2))
+				applyEach(s, []proto.Message{&pb.PutRequest{Key: key}, &pb.DeleteRangeRequest{Key: key}}[rng.IntN(2)])
+			}
+		}
+		applyEach(s, &pb.PutRequest{Key: []byte("/app/a"), Value: make([]byte, 100)})
+		churn()
+		source := s.Revision()
+		applyEach(s, &pb.DeleteRangeRequest{Key: []byte("/app/a")})
+		churn()
+
+		for free := int64(1); free <= s.TotalUsage().History; free += 10 {
+			if revision := must.Get(s.RevisionThatFrees(free, 1<<20, math.MaxInt64)); revision > source {
+				t.Fatalf("to free %d bytes: revision %d, but the undo needs %d", free, revision, source)
+			}
+		}
+	}
+}
+
+func TestEarlierUndoCountsWhileItIsRecent(t *testing.T) {
+	file := backend.NewMemory()
+	s := must.Get(kvcore.Open(file, kvcore.Defaults()))
 	undo := func(source int64) {
-		r := must.Get(coordpb.OnBehalf("", 0, &pb.PutRequest{Key: []byte("a")}))
+		r := must.Get(coordpb.OnBehalf("", 0, &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 1000)}))
 		r.UndoSource = source
 		applyEach(s, r)
 	}
 	undo(1)
-	undo(2)
-	if got := s.RecentUndoSource(1); got != 1 {
-		t.Errorf("the source is %d, want 1", got)
-	}
-
-	compactFully(s, 2)
-	undo(3)
-	if got := s.RecentUndoSource(1); got != 3 {
-		t.Errorf("after a compaction, the source is %d, want 3", got)
+	for i, want := range []int64{1, 1, 2} {
+		undo(2)
+		must.Get(s.Flush())
+		s = must.Get(kvcore.Open(file, kvcore.Defaults()))
+		if got := s.RecentUndoSource(2500); got != want {
+			t.Errorf("after %d writes of the second undo, the source is %d, want %d", i+1, got, want)
+		}
 	}
 }
 

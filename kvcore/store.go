@@ -118,7 +118,7 @@ type view struct {
 	revision int64
 	compact  int64 // -1 before the first compaction, as in etcd
 	finished int64 // the physical compaction up to this revision is done
-	lastUndo undo
+	undos    undos
 	skips    skips
 	applied  position
 	times    timeline

@@ -10,37 +10,46 @@ import (
 	"github.com/coordd/coordd/proto/coordpb"
 )
 
-// lastUndoKey, in bucket meta, holds the fields of an undo, each 8 bytes big-endian. The store needs no later format for it: a
+// lastUndoKey, in bucket meta, holds the fields of undos, each 8 bytes big-endian. The store needs no later format for it: a
 // release that ignores it does not compact early.
 var lastUndoKey = []byte("coorddLastUndo")
 
 // undo is what the store remembers of the requests with the mark of an undo. Nothing tells when one is finished.
 type undo struct {
-	written int64 // the last revision that one has written
-	source  int64 // the oldest revision from which one has read, and that was not compacted then
+	written int64 // the last revision that it has written
+	source  int64 // the revision from which it reads
 }
 
-// LastUndo returns the last revision that a request with the mark of an undo has written, or 0.
-func (s *Store) LastUndo() int64 { return s.view.Load().lastUndo.written }
+// undos has the last undo, and the one before that with an older source. Both may be running.
+type undos struct{ last, earlier undo }
 
-// RecentUndoSource returns the revision that an unfinished undo would need. It returns 0 if that is compacted, or if puts have
-// written this many bytes since the last undo. It reads the index of all history.
-func (s *Store) RecentUndoSource(bytes int64) int64 {
+// LastUndo returns the last revision that a request with the mark of an undo has written, or 0.
+func (s *Store) LastUndo() int64 { return s.view.Load().undos.last.written }
+
+// RecentUndoSource returns the oldest revision that unfinished undos would need, or 0. An undo counts until its source is
+// compacted, or puts have written this many bytes after it. It reads the index of all history.
+func (s *Store) RecentUndoSource(bytes int64) (source int64) {
 	v := s.view.Load()
-	last := v.lastUndo
-	if last.source < max(v.compact, 1) {
-		return 0
+	for _, u := range []undo{v.undos.last, v.undos.earlier} {
+		isOlder := source == 0 || u.source < source
+		if isOlder && v.isRecent(u, bytes) {
+			source = u.source
+		}
+	}
+	return source
+}
+
+func (v *view) isRecent(u undo, bytes int64) bool {
+	if u.source < max(v.compact, 1) {
+		return false
 	}
 
-	for version := range v.index.Versions(last.written) {
-		if !version.Deleted && version.Written > last.written {
+	for version := range v.index.Versions(u.written) {
+		if !version.Deleted && version.Written > u.written {
 			bytes -= version.Bytes
 		}
 	}
-	if bytes <= 0 {
-		return 0
-	}
-	return last.source
+	return bytes > 0
 }
 
 // noteUndo follows each applied request.
@@ -58,11 +67,12 @@ func (s *Store) noteUndo(req proto.Message) {
 		return
 	}
 
-	if earlier := s.current.lastUndo.source; earlier >= max(s.current.compact, 1) { // two may run at the same time
-		source = min(source, earlier)
+	u := &s.current.undos
+	if u.last.source < source {
+		u.earlier = u.last
 	}
-	s.current.lastUndo = undo{written: s.current.revision, source: source}
-	s.queue(backend.Meta, lastUndoKey, words(s.current.revision, source))
+	u.last = undo{written: s.current.revision, source: source}
+	s.queue(backend.Meta, lastUndoKey, words(u.last.written, u.last.source, u.earlier.written, u.earlier.source))
 }
 
 func loadLastUndo(st *loaded, r *backend.Reader) error {
@@ -70,9 +80,11 @@ func loadLastUndo(st *loaded, r *backend.Reader) error {
 	if value == nil {
 		return nil
 	}
-	if len(value) != 16 {
+	if len(value) != 4*8 {
 		return fmt.Errorf("%w: %s has %d bytes", backend.ErrDamaged, lastUndoKey, len(value))
 	}
-	st.lastUndo = undo{written: int64(binary.BigEndian.Uint64(value)), source: int64(binary.BigEndian.Uint64(value[8:]))}
+
+	word := func(i int) int64 { return int64(binary.BigEndian.Uint64(value[8*i:])) }
+	st.undos = undos{last: undo{word(0), word(1)}, earlier: undo{word(2), word(3)}}
 	return nil
 }
