@@ -193,7 +193,7 @@ func (s site) testApplication(t *testing.T) {
 	testenv.Must(t, hold.Unlock(harness.Context(t)))
 	s.expect(t, "coordctl --credentials app lock /app/job true")
 	s.expect(t, "! coordctl --credentials app lock --etcd-layout job true", "--prefix job/")
-	for _, line := range []string{"epoch bump", "del --prefix /coordd/", "get /shop/open", "get --prefix locksmith/", "credentials new more --role root"} {
+	for _, line := range []string{"epoch bump", "del --force --prefix /coordd/", "get /shop/open", "get --prefix locksmith/", "credentials new more --role root"} {
 		s.expect(t, "! coordctl --credentials app "+line, "permission denied")
 	}
 	s.expect(t, "! locksmithctl --credentials app status", "the role reboots or operator")
