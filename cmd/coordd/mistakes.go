@@ -27,7 +27,7 @@ import (
 // checkMistakes fails if a member without data has mistakes in its settings. Call it before anything creates data.
 func (cfg *settings) checkMistakes(flags *pflag.FlagSet, log *slog.Logger) error {
 	mistakes := append(notedMistakes(), overriddenDataDirs(flags.Lookup("data-dir"))...)
-	overlooked := cfg.overlookedData(flags.Lookup("data-dir"))
+	overlooked := append(cfg.overlookedData(flags.Lookup("data-dir")), cfg.emptyJoin(flags.Lookup("join"))...)
 	if len(mistakes)+len(overlooked) == 0 {
 		return nil
 	}
@@ -40,10 +40,21 @@ func (cfg *settings) checkMistakes(flags *pflag.FlagSet, log *slog.Logger) error
 		return fmt.Errorf("this member has no data yet, and does not start with a mistake in its setup: %s", strings.Join(append(mistakes, overlooked...), "; "))
 	}
 
-	for _, mistake := range mistakes { // not overlooked: people keep etcd's directory after a conversion
+	for _, mistake := range mistakes { // the others do not matter to a member with data
 		log.Warn("a setting has no effect; this member starts only because it has data", "mistake", mistake)
 	}
 	return nil
+}
+
+// emptyJoin returns a mistake if the list of machines is given but empty, as by a template with an unset variable. Each machine
+// with those settings would found a cluster of its own.
+func (cfg *settings) emptyJoin(join *pflag.Flag) (mistakes []string) {
+	where := environment.EmptyIn(join)
+	hasOtherList := cfg.InitialCluster != "" || len(cfg.Observe) > 0
+	if where == "" || hasOtherList {
+		return nil
+	}
+	return []string{"--join is empty in " + where + ": list the machines of the cluster, or remove the setting for a single member"}
 }
 
 // convertFirst comes before all other advice, because etcd cannot start on a directory that was handed over to coordd's user.

@@ -97,6 +97,22 @@ func TestMistakesStopOnlyAMemberWithoutData(t *testing.T) {
 	}
 }
 
+func TestEmptyJoinStopsAMemberWithoutData(t *testing.T) {
+	for _, s := range []start{{environ: "COORDD_JOIN="}, {flags: "--join="}} {
+		t.Run(s.environ+s.flags, func(t *testing.T) {
+			enterEmptyMachine(t)
+			_, err := s.run(t)
+			wantError(t, err, "--join is empty in")
+		})
+	}
+
+	enterEmptyMachine(t)
+	for _, s := range []start{{}, {environ: "COORDD_JOIN="}} {
+		_, err := s.run(t)
+		testenv.Must(t, err)
+	}
+}
+
 func TestOverlookedDataStopsAMemberWithoutData(t *testing.T) {
 	for want, s := range map[string]start{
 		"data in data/a, which is one level too deep": {files: dataIn("data/a")},

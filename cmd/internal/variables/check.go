@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -39,7 +40,8 @@ const maxTypos = 2
 // CheckName refuses a name that none of our programs reads, if it has one of our prefixes or is close to one of settings.
 // Those are the variables that have an effect in the unit. There must be at least one.
 func CheckName(name string, settings []string) error {
-	if IsKnown(name) || isLookalike(name) {
+	isRead := IsKnown(name) && !strings.Contains(name, "-") // systemd drops a name with a dash
+	if isRead || isLookalike(name) {
 		return nil
 	}
 

@@ -24,6 +24,7 @@ func TestCheckFile(t *testing.T) {
 		"LOCKSMITHCTL_NAEM=s3cret":               ":1: LOCKSMITHCTL_NAEM is not a setting, and the nearest one is LOCKSMITHCTL_NAME:",
 		"\r\nexport LOCKSMITHCTL_TLL=s3cret\r\n": ":2: LOCKSMITHCTL_TLL is not a setting, and the nearest one is LOCKSMITHCTL_TTL:",
 		"locksmithctl_naem=s3cret":               "is LOCKSMITHCTL_NAME:",
+		"LOCKSMITHCTL-NAME=s3cret":               "is LOCKSMITHCTL_NAME:",
 		"LOCKSMITH_NAME=s3cret":                  "is LOCKSMITHCTL_NAME:",
 		"LOCKSMITHD_NAME=s3cret":                 "is LOCKSMITHCTL_NAME:",
 		"LOCKSMITHCTL_CHEK=":                     "is LOCKSMITHCTL_CHECK:",
