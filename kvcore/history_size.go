@@ -19,14 +19,15 @@ type weighted struct{ revision, bytes int64 }
 
 // RevisionThatFrees returns the lowest revision at which a compaction frees freeBytes of [index.Usage.History], or else as
 // much as it may. It may not pass the revision limit. Nor may it reach a deletion that an undo could take back, until
-// keepBytes of puts have followed that. The result is 0 if that leaves nothing to free. It reads the index of all that was
-// written since the last compaction.
+// keepBytes of puts have followed that. Puts after limit do not count, because they may be those of another undo. The result
+// is 0 if that leaves nothing to free. It reads the index of all that was written since the last compaction.
 func (s *Store) RevisionThatFrees(freeBytes, keepBytes, limit int64) (int64, error) {
 	return read(s, ReadOptions{}, func(r *readTxn) int64 {
 		var puts, obsolete []weighted
 		var putBytes int64
 		for version := range r.view.index.Versions(r.compact) {
-			if !version.Deleted && version.Written > r.compact {
+			isCounted := r.compact < version.Written && version.Written <= limit
+			if isCounted && !version.Deleted {
 				puts = append(puts, weighted{version.Written, version.Bytes})
 				putBytes += version.Bytes
 			}
@@ -40,13 +41,13 @@ func (s *Store) RevisionThatFrees(freeBytes, keepBytes, limit int64) (int64, err
 			recent = endOfOldest(puts, putBytes-keepBytes)
 		}
 		wanted := endOfOldest(obsolete, freeBytes) + 1 // the tombstones of the compact revision itself stay in the file
-		highest := r.beforeUndoableDeletions(recent, min(wanted, limit))
+		highest := r.beforeUndoableDeletions(recent, min(wanted, limit, r.revision))
 
-		obsolete = slices.DeleteFunc(obsolete, func(w weighted) bool { return w.revision >= highest })
+		obsolete = slices.DeleteFunc(obsolete, func(w weighted) bool { return w.revision > highest })
 		if len(obsolete) == 0 {
 			return 0
 		}
-		return endOfOldest(obsolete, freeBytes) + 1
+		return min(endOfOldest(obsolete, freeBytes)+1, highest)
 	})
 }
 

@@ -114,6 +114,30 @@ func TestRecentDeletionStaysUndoable(t *testing.T) {
 	}
 }
 
+func TestUndoOfOneDeletionKeepsTheOneBefore(t *testing.T) {
+	s := openMemory(t)
+	put := func(key string) { applyEach(s, &pb.PutRequest{Key: []byte(key), Value: make([]byte, 1000)}) }
+	put("a")
+	put("b")
+	applyEach(s, &pb.DeleteRangeRequest{Key: []byte("a")})
+	source := s.Revision()
+	applyEach(s, &pb.DeleteRangeRequest{Key: []byte("b")})
+	put("b")
+	put("b")
+
+	if got := must.Get(s.RevisionThatFrees(1<<20, 500, source)); got >= source {
+		t.Errorf("the revision is %d, but the first deletion is at %d", got, source)
+	}
+}
+
+func TestRevisionThatFreesExists(t *testing.T) {
+	s := openMemory(t)
+	applyEach(s, &pb.PutRequest{Key: []byte("a")}, &pb.PutRequest{Key: []byte("a")})
+	if got := must.Get(s.RevisionThatFrees(1, 0, math.MaxInt64)); got != s.Revision() {
+		t.Errorf("the revision is %d, want the current one, %d", got, s.Revision())
+	}
+}
+
 func TestEarlierUndoCountsWhileItIsRecent(t *testing.T) {
 	file := backend.NewMemory()
 	s := must.Get(kvcore.Open(file, kvcore.Defaults()))

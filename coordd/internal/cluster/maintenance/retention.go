@@ -115,6 +115,9 @@ func (r *Retention) compact(ctx context.Context, expired, excess int64) {
 	if !r.RetentionIsUpperBound() {
 		excess = 0
 	}
+	if excess > 0 { // an undo may have begun meanwhile
+		excess = min(excess, r.size.limit())
+	}
 
 	revision := min(max(expired, excess), kept)
 	if revision <= max(r.Store.CompactRevision(), 0) {
