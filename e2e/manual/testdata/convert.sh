@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # One member of etcd, with the directory of Debian's package and the default URLs, moves to coordd.
 etcd --name a --data-dir /var/lib/etcd/default >>etcd.log 2>&1 &
 echo $! >>pids
@@ -12,6 +13,7 @@ mkdir /var/lib/coordd
 says move-from-etcd 'cp -a /var/lib/coordd-new/a/. /var/lib/coordd'
 cp -a /var/lib/coordd-new/a/. /var/lib/coordd
 text move-from-etcd 'ETCD_NAME=a' >coordd.env
-export COORDD_DATA_DIR=/var/lib/coordd $(cat coordd.env)
+mapfile -t settings <coordd.env
+export COORDD_DATA_DIR=/var/lib/coordd "${settings[@]}"
 coordd
 await 'coordctl get /config/port | has 80'
