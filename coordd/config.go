@@ -46,7 +46,7 @@ type Config struct {
 
 	SecretFile string // has the cluster's secret, from which both ports get their certificates; see package secret
 	AllowPlain bool   // with SecretFile: also serve without TLS, and everybody, while an open cluster moves to the secret
-	AllowOpen  bool   // start a new cluster although anyone on the network can use it
+	AllowOpen  bool   // give a cluster its first port that anyone on the network can use
 	// ClientNames are more DNS names and IP addresses for the certificate of the client port, such as those of a load
 	// balancer. They are not advertised. They need SecretFile.
 	ClientNames []string

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/coordd/internal/cluster/member"
 	"github.com/coordd/coordd/coordd/internal/storage"
+	"github.com/coordd/coordd/coordd/internal/storage/datadir"
 	"github.com/coordd/coordd/coordd/internal/transport/peer"
 	"github.com/coordd/coordd/proto/coordpb"
 )
@@ -21,13 +22,15 @@ import (
 // first open port. It would do so if it
 //
 //   - starts a new cluster, empty or restored;
-//   - moves a port from loopback to the network with Join, which listens there although no setting says so;
-//   - observes a cluster that has no open port, as the gRPC proxy does too.
+//   - opens a port that was on loopback, or required a certificate, at its earlier starts;
+//   - joins or observes a cluster that has no open port, as the gRPC proxy does too.
 //
 // A cluster that is open already keeps running and growing: a refusal would turn an upgrade into an outage.
 
-// askOpenTimeout limits how long an observer with an open port waits for a machine that is open too.
+// askOpenTimeout limits how long a machine with an open port waits for one that is open too.
 const askOpenTimeout = 10 * time.Second
+
+var errNoMember = errors.New("coordd: this new machine has an open port, and no member answers whether its cluster is open too")
 
 // openURLs returns the URLs of the open ports. Users protect only the client port, and with AllowPlain the secret protects none.
 func (c *Config) openURLs(p *ports, hasUsers bool) (clients, peers []string) {
@@ -43,12 +46,11 @@ func (c *Config) openURLs(p *ports, hasUsers bool) (clients, peers []string) {
 // unguarded returns the URLs at which other machines can use the listeners without a certificate.
 func unguarded(listeners []*listener, t *TLS) (urls []string) {
 	for _, l := range listeners {
-		at, isTCP := l.Addr().(*net.TCPAddr)
-		if !isTCP || at.IP.IsLoopback() {
+		if !isReachable(l) {
 			continue
 		}
 
-		address := l.address
+		at, address := l.Addr().(*net.TCPAddr), l.address
 		if !sameAddress(at, l.network, address) { // a socket from systemd need not have the address of its URL
 			address = at.String()
 		}
@@ -63,6 +65,12 @@ func unguarded(listeners []*listener, t *TLS) (urls []string) {
 	return urls
 }
 
+// isReachable reports whether other machines can connect to a listener.
+func isReachable(l *listener) bool {
+	at, isTCP := l.Addr().(*net.TCPAddr)
+	return isTCP && !at.IP.IsLoopback()
+}
+
 // onNetwork reports whether one of the URLs is meant for other machines.
 func onNetwork(urls []string) bool {
 	return slices.ContainsFunc(urls, func(text string) bool {
@@ -73,22 +81,16 @@ func onNetwork(urls []string) bool {
 
 // checkFounding refuses to found an empty cluster with an open port.
 func (c *Config) checkFounding(p *ports) error {
-	if c.AllowOpen {
-		return nil
-	}
 	return c.refuseOpen("this machine does not start a new cluster", slices.Concat(c.openURLs(p, false)))
 }
 
-// admitOpenPorts refuses data that this start would open to the network.
+// admitOpenPorts refuses data that this start would open to the network. Otherwise it records what the start exposes.
 func (c *Config) admitOpenPorts(p *ports, data *storage.Storage, log *slog.Logger) error {
-	switch {
-	case c.AllowOpen:
-		return nil
-	case c.observes():
-		return c.checkObserving(p, data)
-	case data.Observes(): // it has joined with Join, and may become a member
-		return nil
-	case data.Store == nil:
+	if c.observes() {
+		// It has no vote, and its copy may be in memory, so that nothing tells a restart from a first start.
+		return c.checkClusterIsOpen(p, data, "this observer or proxy does not open its cluster to the network", ErrNoSource)
+	}
+	if data.Store == nil {
 		// Only the search shows whether a cluster exists, and it may wait long for the other machines.
 		if err := c.checkFounding(p); err != nil {
 			log.Warn("this machine can only join a cluster that is open already", "why", err)
@@ -96,22 +98,87 @@ func (c *Config) admitOpenPorts(p *ports, data *storage.Storage, log *slog.Logge
 		return nil
 	}
 
-	clients, peers := c.openURLs(p, data.Store.Auth().Enabled())
-	switch {
-	case data.BeginsCluster(): // as after a restore
-		return c.refuseOpen("this machine does not start a new cluster with the data in "+c.dataDir(), slices.Concat(clients, peers))
-	case c.joins():
-		return c.checkNotMovedToNetwork(data, clients, peers)
+	before, isKnown := data.Dir.Exposure(data.FS, data.ClusterID)
+	var refusal error
+	if isKnown {
+		refusal = c.checkNotOpened(p, data, before)
+	} else {
+		refusal = c.checkFirstStart(p, data)
+	}
+	if refusal != nil {
+		return refusal
+	}
+
+	// A port on loopback keeps its record: a start for a repair, or before the network is up, must not forbid the next one.
+	now := before
+	clients, peers := c.openURLs(p, false)
+	if slices.ContainsFunc(p.clients, isReachable) {
+		now.Client = len(clients) > 0
+	}
+	if slices.ContainsFunc(p.peers, isReachable) {
+		now.Peer = len(peers) > 0
+	}
+	if isKnown && now == before {
+		return nil
+	}
+	if err := data.Dir.SaveExposure(data.FS, now); err != nil { // a full disk must not stop the start
+		log.Warn("cannot record which ports of this machine are open", "error", err)
 	}
 	return nil
 }
 
-// checkObserving refuses the open ports of an observer with Observe, unless a source or a member has an open port too. It does so
-// at every start: the observer has no vote, and its copy may be in memory, so that nothing tells a restart from a first start.
-func (c *Config) checkObserving(p *ports, data *storage.Storage) error {
-	check := func(hasUsers bool) error {
-		return c.refuseOpen("this observer or proxy does not open its cluster to the network", slices.Concat(c.openURLs(p, hasUsers)))
+// checkFirstStart judges the open ports of data that have no record of their exposure.
+func (c *Config) checkFirstStart(p *ports, data *storage.Storage) error {
+	switch {
+	case data.Observes(), data.Recovered.LastIndex() == 0: // it has just joined
+		return c.checkClusterIsOpen(p, data, "this new machine does not open its cluster to the network", errNoMember)
+	case data.BeginsCluster(): // as after a restore
+		clients, peers := c.openURLs(p, data.Store.Auth().Enabled())
+		return c.refuseOpen("this machine does not start a new cluster with the data in "+c.dataDir(), slices.Concat(clients, peers))
 	}
+	return c.checkNotOpened(p, data, c.presumeExposure(data))
+}
+
+// presumeExposure returns the exposure of a member that has run under etcd or an earlier release.
+func (c *Config) presumeExposure(data *storage.Storage) datadir.Exposure {
+	if !c.joins() || !data.HasRun(data.MemberID) { // its own settings say where it has listened, or its cluster has admitted it
+		return datadir.Exposure{Client: true, Peer: true}
+	}
+
+	// What a single member has advertised proves nothing, because nobody had to reach it there.
+	members := data.Store.Members()
+	if len(members) == 1 && c.resolver != nil && !c.resolver.wasOnNetwork() {
+		return datadir.Exposure{}
+	}
+
+	var servedAt []string
+	for _, m := range members {
+		servedAt = append(servedAt, m.GetClientUrls()...)
+	}
+	return datadir.Exposure{
+		Client: onNetwork(servedAt) || !onNetwork(c.AdvertiseClientURLs),
+		Peer:   onNetwork(member.PeerURLs(members)) || !onNetwork(c.InitialAdvertisePeerURLs),
+	}
+}
+
+// checkNotOpened refuses an open port that was not exposed before.
+func (c *Config) checkNotOpened(p *ports, data *storage.Storage, before datadir.Exposure) error {
+	clients, peers := c.openURLs(p, data.Store.Auth().Enabled())
+	if before.Client && len(clients) > 0 { // all keys are open already, and a single member needs its peer port to grow
+		return nil
+	}
+
+	opened := clients
+	if !before.Peer {
+		opened = append(opened, peers...)
+	}
+	return c.refuseOpen("this machine has so far been on loopback or protected, and does not open its data to the network", opened)
+}
+
+// checkClusterIsOpen refuses the open ports of this machine, unless a source or a member has an open port too. It fails with
+// silence if none of them answers.
+func (c *Config) checkClusterIsOpen(p *ports, data *storage.Storage, refusal string, silence error) error {
+	check := func(hasUsers bool) error { return c.refuseOpen(refusal, slices.Concat(c.openURLs(p, hasUsers))) }
 	if check(false) == nil { // whatever the cluster says
 		return nil
 	}
@@ -119,55 +186,29 @@ func (c *Config) checkObserving(p *ports, data *storage.Storage) error {
 	ctx, cancel := context.WithTimeout(context.Background(), askOpenTimeout)
 	defer cancel()
 
-	// The copy may be empty or old, so only the others know whether there are users.
-	refusal := ErrNoSource
-	asked := slices.Concat(member.At(c.Observe), data.Store.Members())
+	// The store may be empty or old, so only the others know whether there are users.
+	verdict := silence
+	isSelf := func(m *coordpb.Member) bool { return m.GetId() == data.MemberID }
+	asked := slices.Concat(member.At(data.Observe), slices.DeleteFunc(slices.Clone(data.Store.Members()), isSelf))
 	_, err := peer.Members(ctx, p.security.peer.Dial, asked, func(answer *coordpb.MembersResponse) error {
 		switch {
 		case answer.GetClusterId() != data.ClusterID: // it says nothing about this cluster
 		case answer.GetClosed():
-			refusal = check(answer.GetHasUsers())
+			verdict = check(answer.GetHasUsers())
 		default:
 			return nil
 		}
-		return refusal
+		return verdict
 	})
 	if errors.Is(err, peer.ErrNoAnswer) {
-		return fmt.Errorf("%w: %w", ErrNoSource, err)
+		return fmt.Errorf("%w: %w", silence, err)
 	}
 	return err
 }
 
-// checkNotMovedToNetwork refuses those open URLs of a machine with Join that its cluster has not had on the network before.
-func (c *Config) checkNotMovedToNetwork(data *storage.Storage, clients, peers []string) error {
-	if !data.HasRun(data.MemberID) { // it joins the members that have served
-		return nil
-	}
-
-	members := data.Store.Members()
-	var servedAt []string
-	for _, m := range members {
-		servedAt = append(servedAt, m.GetClientUrls()...)
-	}
-
-	// What a single member has advertised proves nothing, because nobody had to reach it there.
-	if len(members) == 1 && c.resolver != nil && !c.resolver.wasOnNetwork() {
-		return c.refuseOpen("this member has so far run alone, and does not move to the network", slices.Concat(clients, peers))
-	}
-
-	var opened []string
-	if onNetwork(c.AdvertiseClientURLs) && !onNetwork(servedAt) {
-		opened = append(opened, clients...)
-	}
-	if onNetwork(c.InitialAdvertisePeerURLs) && !onNetwork(member.PeerURLs(members)) {
-		opened = append(opened, peers...)
-	}
-	return c.refuseOpen("this member has so far listened on loopback, and does not move to the network", opened)
-}
-
-// refuseOpen returns the refusal to serve at open listen URLs, or nil if there are none.
+// refuseOpen returns the refusal to serve at open listen URLs, or nil if there are none or they are allowed.
 func (c *Config) refuseOpen(refusal string, urls []string) error {
-	if len(urls) == 0 {
+	if len(urls) == 0 || c.AllowOpen {
 		return nil
 	}
 	return fmt.Errorf("%w: %s: anyone who reaches %s could read and change all keys. %s. "+

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -183,6 +185,77 @@ func TestOpenClusterRestartsAndGrows(t *testing.T) {
 
 	c.stop(1)
 	serveAndStop(t, withNetworkPorts(t, b, "peer"))
+}
+
+func TestLaterStartOpensNoPort(t *testing.T) {
+	dir := t.TempDir()
+	ca := certtest.NewCA(t, dir, "ca")
+	own := ca.Issue(t, dir, "member", "member", nil)
+
+	// Each of these is a start with these ports on the network.
+	plain := func(ports ...string) func(*testing.T, Config) Config {
+		return func(t *testing.T, c Config) Config { return withNetworkPorts(t, c, ports...) }
+	}
+	allowed := func(ports ...string) func(*testing.T, Config) Config {
+		return func(t *testing.T, c Config) Config { c.AllowOpen = true; return withNetworkPorts(t, c, ports...) }
+	}
+	certified := func(t *testing.T, c Config) Config {
+		c.ListenClientURLs = []string{"https://127.0.0.1:0"}
+		c.ClientTLS = TLS{CertFile: own.CertFile, KeyFile: own.KeyFile, TrustedCAFile: ca.File}
+		return withNetworkPorts(t, c, "client")
+	}
+	upgraded := func(t *testing.T, c Config) Config {
+		check(t, os.Remove(filepath.Join(c.layout().Member(), "exposure")))
+		return withNetworkPorts(t, c, "client", "peer")
+	}
+	type starts = []func(*testing.T, Config) Config
+
+	for name, c := range map[string]struct {
+		starts        starts
+		hasUsers      bool
+		isLastRefused bool
+	}{
+		"the client port leaves loopback": {starts{plain(), plain("client")}, false, true},
+		"the peer port leaves loopback":   {starts{plain(), plain("peer")}, false, true},
+		"certificates are dropped":        {starts{certified, plain("client")}, false, true},
+		"it was open before it had them":  {starts{allowed("client"), certified, plain("client")}, false, true},
+		"only the peer port was open":     {starts{allowed("peer"), plain("client", "peer")}, false, true},
+		"users, but the peer port":        {starts{plain("client"), plain("peer", "client")}, true, true},
+
+		"--allow-open, once":         {starts{plain(), allowed("client"), plain("client")}, false, false},
+		"a start on loopback":        {starts{allowed("client", "peer"), plain(), plain("client", "peer")}, false, false},
+		"an open member grows":       {starts{allowed("client"), plain("client", "peer")}, false, false},
+		"users":                      {starts{plain("client")}, true, false},
+		"data of an earlier release": {starts{plain(), upgraded, plain("client", "peer")}, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := machine(t, "a")
+			if c.hasUsers {
+				enableUsers(t, cfg)
+			}
+			for i, start := range c.starts {
+				if c.isLastRefused && i == len(c.starts)-1 {
+					wantPortRefused(t, start(t, cfg), "does not open its data", "COORDD_SECRET_FILE")
+					return
+				}
+				serveAndStop(t, start(t, cfg))
+			}
+		})
+	}
+}
+
+func TestAddedMemberDoesNotOpenItsCluster(t *testing.T) {
+	a, added := machine(t, "a"), machine(t, "added")
+	a.StrictReconfigCheck = false
+	s, _ := serveUntilCleanup(t, a)
+	_, err := connectTo(t, s).MemberAddAsLearner(t.Context(), added.ListenPeerURLs)
+	check(t, err)
+	added.InitialCluster, added.InitialClusterState = "a="+a.ListenPeerURLs[0]+",added="+added.ListenPeerURLs[0], "existing"
+
+	for range 2 { // a refused start is no precedent
+		wantPortRefused(t, withNetworkPorts(t, added, "client"), "does not open its cluster", "COORDD_SECRET_FILE")
+	}
+	serveAndStop(t, added)
 }
 
 func TestOpenClusterMovesToASecretAndGrowsMeanwhile(t *testing.T) {

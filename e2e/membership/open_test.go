@@ -87,11 +87,13 @@ func TestJoinDoesNotOpenExistingData(t *testing.T) {
 	alone.ctl("auth", "enable")
 	alone.Stop()
 
-	const onLoopback = "this member has so far run alone"
+	const onLoopback = "has so far been on loopback"
 	join := "--join=" + alone.host.Address
 	alone.refuses(onLoopback, join)
 	alone.refuses(onLoopback, join, "--force-new-cluster")
-	alone.refuses(onLoopback, join) // a refused start is no precedent
+	alone.refuses(onLoopback, join)                                                // a refused start is no precedent
+	testenv.Must(t, os.Remove(filepath.Join(alone.DataDir, "member", "exposure"))) // as in data of an earlier release
+	alone.refuses(onLoopback, join)
 	harness.StartReady(t, alone.Member, join, "--allow-open")
 	alone.Stop()
 	harness.StartReady(t, alone.Member, join)
@@ -111,6 +113,16 @@ func TestListenAddressDoesNotOpenANewCluster(t *testing.T) {
 
 	harness.StartReady(t, m.Member, everywhere...)
 	harness.AwaitLog(t, m.Member, openWarning)
+}
+
+func TestListenAddressDoesNotOpenExistingData(t *testing.T) {
+	t.Parallel()
+	m := newOpenMachine(t, newNetwork(t), "alone")
+	harness.StartReady(t, m.Member)
+	m.Stop()
+
+	m.refuses("does not open its data to the network: anyone who reaches http://0.0.0.0:2379",
+		"--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://127.0.0.1:2379")
 }
 
 func TestNameEtcdStartsAnOpenCluster(t *testing.T) {

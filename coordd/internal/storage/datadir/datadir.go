@@ -12,6 +12,7 @@
 //	<data-dir>/member/sightings       what forbids this machine to start a cluster or to vote
 //	<data-dir>/member/sighted-*       the same as empty files, on a full disk
 //	<data-dir>/member/protected       the cluster uses a secret
+//	<data-dir>/member/exposure        which ports were open to the network
 //	<data-dir>/member/forced          a [Note], like began-empty, writes-epoch, moves-to-secret and removed-*
 //	<data-dir>/member/backup          the last report of a continuous backup
 //	<data-dir>/member/host            the address that a machine with --join found last
