@@ -87,7 +87,7 @@ func bindCluster(f *pflag.FlagSet, cfg *settings) {
 func bindSecurity(f *pflag.FlagSet, cfg *settings) {
 	f.StringVar(&cfg.SecretFile, "secret-file", "", "file from 'coordctl secret new', the same on every machine: both ports use TLS and admit no strangers, without certificates to make or renew. Changes need no restart")
 	f.BoolVar(&cfg.AllowPlain, "allow-plain", false, "with --secret-file, also serve without TLS, and strangers: only while an open cluster moves to the secret")
-	f.BoolVar(&cfg.AllowOpen, "allow-open", false, "start a new cluster, an observer or a proxy on the network without a secret or required certificates, although anyone there can then read and change all keys")
+	f.BoolVar(&cfg.AllowOpen, "allow-open", false, "serve on the network without a secret or required certificates, although anyone there can then read and change all keys")
 	f.Var((*appendList)(&cfg.ClientNames), "client-names", "with --secret-file, more DNS names and IP addresses by which clients reach this machine, such as those of a load balancer: its certificate names them, and they are not advertised")
 	bindTLS(f, &cfg.ClientTLS, "", "clients")
 	f.Var((*list)(&cfg.ClientTLS.AllowedHostname), "client-cert-allowed-hostname", "accept only client certificates for one of these host names")

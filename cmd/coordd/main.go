@@ -89,9 +89,9 @@ as --listen-peer-urls override its choice.
 
 A machine needs a secret, certificates that both ports require, or --allow-open
 to start a new cluster on the network, even from a backup. A secret with
---allow-plain does not count. The same holds for a member with --join that has
-so far run alone or on loopback, and for an observer with --observe whose
-cluster is not open. A machine that restarts in an open cluster, or joins one,
+--allow-plain does not count. The same holds for a member that has so far been
+on loopback or protected, and for a machine that joins or observes a cluster
+that is not open. A machine that restarts in an open cluster, or joins one,
 only logs a warning. So does one that is started under the name etcd, without
 --join.
 
