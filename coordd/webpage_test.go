@@ -137,7 +137,7 @@ func TestBrowserNeedsAKnownName(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.Header.Set("User-Agent", "Mozilla/5.0")
+		r.Header.Set("Accept-Language", "") // the least that a page can make a browser send
 		if c.method == http.MethodPost {
 			r.Header.Set("Origin", page)
 		}

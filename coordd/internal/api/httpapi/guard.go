@@ -39,7 +39,7 @@ func GuardOrigin(next http.Handler, access WebAccess) http.Handler {
 			allowOrigin(w, r.Header.Get("Origin"))
 		case mayBeRebound(r, canonicalName(host), known) && !isProbe(r):
 			http.Error(w, "without TLS, a browser must reach this member by its address, as localhost or by an advertised name. "+
-				"If this name is yours, add http://"+r.Host+" to --cors", http.StatusForbidden)
+				"If this name is yours, add http://"+r.Host+" to --cors, or give --host-whitelist '*,"+host+"'", http.StatusForbidden)
 			return
 		case isHarmless(r):
 		case isCrossOrigin(r):
@@ -82,8 +82,14 @@ func mayBeRebound(r *http.Request, host string, known []string) bool {
 		return false
 	case r.Header.Get("Sec-Fetch-Site") != "": // browsers send it only to loopback's own names, and over TLS, which a proxy may end
 		return false
+	case r.Header.Get("Origin") != "":
+		return true
 	}
-	return r.Header.Get("Origin") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/") // a page's own GET has no Origin
+
+	// A page's own GET has no Origin, and the page may replace User-Agent. It may also empty Accept-Language, but cannot remove it.
+	// Node's fetch sends that header too, but with Sec-Fetch-Mode, which a page cannot set and a browser leaves out here.
+	_, hasLanguage := r.Header["Accept-Language"]
+	return hasLanguage && r.Header.Get("Sec-Fetch-Mode") == ""
 }
 
 // allowOrigin tells the browser that the pages of an origin may send requests and read the answers.

@@ -41,17 +41,20 @@ func TestPageCannotRebindItsName(t *testing.T) {
 	})
 
 	for name, c := range map[string]struct {
-		url, header, value string // the request is a browser's, unless the header changes that
+		url, header, value string // a header that the request has in addition to a browser's Accept-Language
 		status             int
 	}{
 		"a page's read":                {url: "http://page.example/v2/keys", status: refused},
-		"a page that hides its agent":  {"http://page.example/v2/keys", "Origin", "http://page.example", refused},
+		"a page that hides its agent":  {"http://page.example/v2/keys", "User-Agent", "node", refused},
+		"a page without a language":    {"http://page.example/v2/keys", "Accept-Language", "", refused},
+		"a page with Node's language":  {"http://page.example/v2/keys", "Accept-Language", "*", refused},
+		"a page that sends its origin": {"http://page.example/v2/keys", "Origin", "http://page.example", refused},
 		"a page that hides its origin": {"http://page.example/v2/keys", "Origin", "null", refused},
 		"below an advertised name":     {url: "http://a.member.example/v2/keys", status: refused},
 		"a name that looks local":      {url: "http://localhost.page.example/v2/keys", status: refused},
 		"a path that looks like probe": {url: "http://page.example/healthy", status: refused},
 
-		"a program":              {"http://page.example/v2/keys", "User-Agent", "curl/8", passes},
+		"Node's fetch":           {"http://page.example/v2/keys", "Sec-Fetch-Mode", "cors", passes},
 		"a proxy that ends TLS":  {"http://page.example/v2/keys", "Sec-Fetch-Site", "same-origin", passes},
 		"a page of --cors":       {"http://balancer.example/v2/keys", "Origin", "https://app.example", passes},
 		"TLS":                    {url: "https://page.example/v2/keys", status: passes},
@@ -67,7 +70,7 @@ func TestPageCannotRebindItsName(t *testing.T) {
 	} {
 		request := httptest.NewRequest(http.MethodGet, c.url, nil)
 		if c.header != "Origin" {
-			request.Header.Set("User-Agent", "Mozilla/5.0")
+			request.Header.Set("Accept-Language", "en")
 		}
 		if c.header != "" {
 			request.Header.Set(c.header, c.value)
@@ -77,6 +80,19 @@ func TestPageCannotRebindItsName(t *testing.T) {
 		guarded.ServeHTTP(w, request)
 		if w.Code != c.status {
 			t.Errorf("%s: status %d, want %d", name, w.Code, c.status)
+		}
+	}
+}
+
+func TestProgramMayUseAnyName(t *testing.T) {
+	for _, agent := range []string{"", "curl/8", "Mozilla/5.0 (Windows NT 10.0) PowerShell/7.4"} {
+		request := httptest.NewRequest(http.MethodGet, "http://balancer.example/v2/keys", nil)
+		request.Header.Set("User-Agent", agent)
+
+		w := httptest.NewRecorder()
+		GuardOrigin(teapot, WebAccess{}).ServeHTTP(w, request)
+		if w.Code != http.StatusTeapot {
+			t.Errorf("%q: status %d, want %d", agent, w.Code, http.StatusTeapot)
 		}
 	}
 }
