@@ -11,8 +11,10 @@ import (
 	"math"
 	"math/rand/v2"
 	"net"
+	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -29,8 +31,10 @@ type gateway struct {
 	listenAddress string
 	addresses     []string // of --endpoints
 	retryDelay    time.Duration
+	allowOpen     bool
 	log           *slog.Logger
 
+	listening *net.TCPAddr
 	endpoints []*endpoint
 	mu        sync.Mutex // guards retryAt of the endpoints
 }
@@ -45,7 +49,10 @@ func newGatewayCommand(stderr io.Writer) *cobra.Command {
 Clients on this machine connect to one fixed address. The gateway forwards each
 connection to one of the endpoints and does not read its content, so TLS works
 from client to member. If an endpoint cannot be reached, the gateway uses the
-others, and tries it again after --retry-delay.`,
+others, and tries it again after --retry-delay.
+
+A gateway that listens on the network needs --allow-open to forward to an
+endpoint on loopback, because that may be the member's only protection.`,
 		Example: `  coordd gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
   coordd gateway start --discovery-srv example.com --trusted-ca-file ca.pem`,
 		Args: cobra.NoArgs,
@@ -55,6 +62,9 @@ others, and tries it again after --retry-delay.`,
 				return err
 			}
 			g.log = logs.Logger
+			if isOpenByName(os.Args[0], cmd.Flags()) {
+				g.allowOpen = true
+			}
 			environment.WarnOfEmpty(g.log, cmd.Flags(), "trusted-ca-file", "listen-addr")
 			return g.run(cmd.Context(), srv.GetClient)
 		},
@@ -64,6 +74,7 @@ others, and tries it again after --retry-delay.`,
 	f.StringVar(&g.listenAddress, "listen-addr", "127.0.0.1:23790", "address to listen on")
 	f.StringSliceVar(&g.addresses, "endpoints", []string{"127.0.0.1:2379"}, "client addresses of the members, separated by commas")
 	f.DurationVar(&g.retryDelay, "retry-delay", time.Minute, "time before an endpoint that could not be reached is tried again")
+	f.BoolVar(&g.allowOpen, "allow-open", false, "forward from the network to endpoints on loopback, although anyone there can then read and change all keys unless the member requires credentials")
 	g.discovery.bind(f)
 	f.StringVar(&g.caFile, "trusted-ca-file", "", "file of the CAs that sign the certificates of members found by --discovery-srv")
 	cmd := &cobra.Command{Use: "gateway", Short: "Forward TCP connections to a cluster (gateway start)", Args: cobra.NoArgs}
@@ -81,10 +92,15 @@ func (g *gateway) run(ctx context.Context, ask lookup) error {
 		return fmt.Errorf("--listen-addr %s: %w", g.listenAddress, err)
 	}
 	defer l.Close()
+	g.listening = l.Addr().(*net.TCPAddr)
+
 	var names []string
 	for _, e := range g.endpoints {
-		if isSelf(l.Addr().(*net.TCPAddr), e.address) {
+		if isSelf(g.listening, e.address) {
 			return fmt.Errorf("the endpoint %s is the gateway's own address; give the address of a member", e.address)
+		}
+		if err := g.checkEndpoint(ctx, e.address); err != nil {
+			return fmt.Errorf("the endpoint %s: %w", e.address, err)
 		}
 		names = append(names, e.address)
 	}
@@ -123,6 +139,45 @@ func isSelf(listener *net.TCPAddr, address string) bool {
 		return false
 	}
 	return to.Port == listener.Port && (to.IP.Equal(listener.IP) || listener.IP.IsUnspecified() && (to.IP.IsLoopback() || to.IP.IsUnspecified()))
+}
+
+// checkEndpoint refuses at the start an endpoint whose connections checkTarget would refuse.
+func (g *gateway) checkEndpoint(ctx context.Context, address string) error {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return err
+	}
+
+	targets, _ := net.DefaultResolver.LookupIP(ctx, "ip", host) // the name may become resolvable later
+	for _, target := range targets {
+		if err := g.checkTarget(target); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkTarget refuses to forward from the network to an address that only this machine can reach. The gateway does not read
+// what it forwards, so it cannot tell whether the member there requires credentials.
+func (g *gateway) checkTarget(target net.IP) error {
+	if g.allowOpen || g.listening.IP.IsLoopback() {
+		return nil
+	}
+	if !target.IsLoopback() && !target.IsUnspecified() { // a connection to 0.0.0.0 arrives on loopback
+		return nil
+	}
+	return fmt.Errorf("this gateway does not open loopback (%s) to the network: anyone who reaches %s could read and change all keys. "+
+		"Give --listen-addr 127.0.0.1:%d, or the members' network addresses in --endpoints. "+
+		"If the member requires credentials, or is meant to be open, give --allow-open", target, g.listenAddress, g.listening.Port)
+}
+
+// checkDial judges the address that is about to be dialed, because a name may have moved since the start.
+func (g *gateway) checkDial(_, address string, _ syscall.RawConn) error {
+	target, err := net.ResolveTCPAddr("tcp", address) // it is numeric
+	if err != nil {
+		return err
+	}
+	return g.checkTarget(target.IP)
 }
 
 const (
@@ -181,7 +236,7 @@ func (g *gateway) forward(ctx context.Context, client net.Conn) {
 
 // dial returns a connection to the first endpoint that accepts one, or nil.
 func (g *gateway) dial(ctx context.Context) net.Conn {
-	dialer := net.Dialer{Timeout: endpointDialTimeout}
+	dialer := net.Dialer{Timeout: endpointDialTimeout, Control: g.checkDial}
 	for _, e := range g.order(time.Now()) {
 		conn, err := dialer.DialContext(ctx, "tcp", e.address)
 		if err != nil && ctx.Err() != nil {

@@ -55,7 +55,7 @@ func startProxy(t *testing.T, endpoints []*endpoint) (address string, stop func(
 	l := listen(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	p := &gateway{endpoints: endpoints, retryDelay: time.Hour, log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+	p := &gateway{listening: l.Addr().(*net.TCPAddr), endpoints: endpoints, retryDelay: time.Hour, log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	go func() {
 		p.serve(ctx, l)
 		close(done)
@@ -185,6 +185,45 @@ func TestGatewayRefusesWrongSettings(t *testing.T) {
 		err := s.run(t.Context(), func(string, string, string) (*srv.SRVClients, error) { return nil, errors.New("no such host") })
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", s, err, want)
+		}
+	}
+}
+
+// TestGatewayKeepsLoopbackOffTheNetwork checks the start, and each connection, because a name may move to loopback later.
+func TestGatewayKeepsLoopbackOffTheNetwork(t *testing.T) {
+	member, _ := greeter(t, "a")
+	_, port, _ := net.SplitHostPort(member)
+
+	for _, c := range []struct {
+		listen             string
+		allowOpen, refused bool
+	}{
+		{listen: "0.0.0.0", refused: true},
+		{listen: "::", refused: true},
+		{listen: "192.0.2.1", refused: true},
+		{listen: "0.0.0.0", allowOpen: true},
+		{listen: "127.0.0.1"},
+		{listen: "::1"},
+	} {
+		g := &gateway{listening: &net.TCPAddr{IP: net.ParseIP(c.listen)}, allowOpen: c.allowOpen, log: slog.New(slog.DiscardHandler)}
+		if err := g.checkEndpoint(t.Context(), "192.0.2.2:2379"); err != nil {
+			t.Errorf("%+v: an endpoint on the network is refused: %v", c, err)
+		}
+
+		for _, host := range []string{"127.0.0.1", "localhost", "0.0.0.0", "::ffff:127.0.0.1"} {
+			address := net.JoinHostPort(host, port)
+			if err := g.checkEndpoint(t.Context(), address); (err != nil) != c.refused {
+				t.Errorf("%+v: the start with %s returns %v", c, address, err)
+			}
+
+			g.endpoints = []*endpoint{{address: address}}
+			conn := g.dial(t.Context())
+			if (conn == nil) != c.refused {
+				t.Errorf("%+v: the connection to %s is %v", c, address, conn)
+			}
+			if conn != nil {
+				conn.Close()
+			}
 		}
 	}
 }

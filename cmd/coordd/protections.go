@@ -35,8 +35,12 @@ func certificateFlags(t *coordd.TLS, prefix string, more ...string) []string {
 // allowOpenAsEtcd lets a program that was started under the name etcd begin an open cluster, as etcd does. So the image can replace
 // etcd's without new settings. No settings of etcd have --join, so that keeps its guard.
 func (cfg *settings) allowOpenAsEtcd(program string, flags *pflag.FlagSet) {
-	replacesEtcd := filepath.Base(program) == "etcd" && len(cfg.Join) == 0
-	if replacesEtcd && !flags.Changed("allow-open") {
+	if len(cfg.Join) == 0 && isOpenByName(program, flags) {
 		cfg.AllowOpen = true
 	}
+}
+
+// isOpenByName reports whether the program's name stands in for --allow-open. A value that is given for that flag wins.
+func isOpenByName(program string, flags *pflag.FlagSet) bool {
+	return filepath.Base(program) == "etcd" && !flags.Changed("allow-open")
 }

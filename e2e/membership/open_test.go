@@ -165,6 +165,32 @@ func TestProxyDoesNotOpenItsCluster(t *testing.T) {
 	m.ctl("--endpoints", m.host.Address+":23790", "put", "fruit", "pear")
 }
 
+func TestGatewayDoesNotOpenLoopback(t *testing.T) {
+	t.Parallel()
+	m := newOpenMachine(t, newNetwork(t), "alone")
+	harness.StartReady(t, m.Member)
+
+	gateway := &cluster.Member{Name: "gateway", Program: m.Program, Launch: m.Launch, LogFile: filepath.Join(t.TempDir(), "log")}
+	gateway.Flags = []string{"gateway", "start", "--listen-addr=0.0.0.0:23790", "--endpoints=localhost:2379"}
+	harness.KillOnCleanup(t, gateway)
+	testenv.Must(t, gateway.Start())
+	harness.ExpectExit(t, gateway, "the endpoint localhost:2379", "anyone who reaches 0.0.0.0:23790", "--listen-addr 127.0.0.1:23790", "--allow-open")
+
+	forwards := func(flags ...string) {
+		t.Helper()
+		testenv.Must(t, gateway.Start(flags...))
+		m.ctl("--endpoints", m.host.Address+":23790", "--dial-timeout=1m", "put", "fruit", "pear")
+		gateway.Stop()
+	}
+	forwards("--allow-open")
+
+	program, err := filepath.Abs(m.Program)
+	testenv.Must(t, err)
+	gateway.Program = filepath.Join(t.TempDir(), "etcd")
+	testenv.Must(t, os.Symlink(program, gateway.Program))
+	forwards()
+}
+
 func TestAllowPlainFoundsNoClusterButMovesOne(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t)
