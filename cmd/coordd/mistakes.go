@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -26,8 +28,8 @@ import (
 
 // checkMistakes fails if a member without data has mistakes in its settings. Call it before anything creates data.
 func (cfg *settings) checkMistakes(flags *pflag.FlagSet, log *slog.Logger) error {
-	mistakes := append(notedMistakes(), overriddenDataDirs(flags.Lookup("data-dir"))...)
-	overlooked := append(cfg.overlookedData(flags.Lookup("data-dir")), cfg.emptyJoin(flags.Lookup("join"))...)
+	mistakes := append(misspelledVariables(flags), overriddenDataDirs(flags.Lookup("data-dir"))...)
+	overlooked := append(cfg.overlookedData(flags.Lookup("data-dir")), cfg.overlookedCluster(flags.Lookup("join"))...)
 	if len(mistakes)+len(overlooked) == 0 {
 		return nil
 	}
@@ -46,15 +48,61 @@ func (cfg *settings) checkMistakes(flags *pflag.FlagSet, log *slog.Logger) error
 	return nil
 }
 
-// emptyJoin returns a mistake if the list of machines is given but empty, as by a template with an unset variable. Each machine
-// with those settings would found a cluster of its own.
-func (cfg *settings) emptyJoin(join *pflag.Flag) (mistakes []string) {
-	where := environment.EmptyIn(join)
-	hasOtherList := cfg.InitialCluster != "" || len(cfg.Observe) > 0
-	if where == "" || hasOtherList {
+// misspelledVariables returns the mistakes in the unit's file, and those in the rest of the environment.
+func misspelledVariables(flags *pflag.FlagSet) []string {
+	mistakes := readNote(mistakesNote)
+	err := variables.CheckEnvironment(os.Environ(), memberVariables(flags))
+	if err == nil {
+		return mistakes
+	}
+
+	for mistake := range strings.SplitSeq(err.Error(), "\n") {
+		isFromFile := slices.ContainsFunc(mistakes, func(noted string) bool { return strings.HasSuffix(noted, ": "+mistake) })
+		if !isFromFile {
+			mistakes = append(mistakes, "in the environment, "+mistake)
+		}
+	}
+	return mistakes
+}
+
+// overlookedCluster returns the signs that a member which would found a store of its own was meant for a cluster: a list of
+// machines that is empty, as from a template with an unset variable, or that is where nothing reads it.
+func (cfg *settings) overlookedCluster(join *pflag.Flag) (mistakes []string) {
+	if where := environment.EmptyIn(join); where != "" {
+		mistakes = append(mistakes, "--join is empty in "+where+": list the machines of the cluster, or remove the setting for a single member")
+	} else if len(cfg.Join) > 0 {
 		return nil
 	}
-	return []string{"--join is empty in " + where + ": list the machines of the cluster, or remove the setting for a single member"}
+
+	if cfg.InitialCluster != "" || len(cfg.Observe) > 0 {
+		return nil
+	}
+	return append(mistakes, readNote(clusterNote)...)
+}
+
+// clusterSetting matches the start of a line up to the value of join or initial-cluster, written as a variable, a flag or a key.
+// An empty value, as in etcd's sample file, does not match.
+var clusterSetting = regexp.MustCompile(`(?im)^(?:[ \t]*[^#;\s][^#\n]*?[ \t"'={,]|[ \t"']*)` + // no comment
+	`(?:(?:-*|coordd_|etcd_)(?:join|initial[-_]cluster)["']?[ \t]*[=:]|--(?:join|initial-cluster)[ \t])` +
+	`(?:[ \t"']*[^\s"'#]|\s*\n[ \t]+[^\s#]|\s*\n- )`) // in YAML, the value can be on the next line
+
+// clusterSettings returns an error for each file beside envFile, and for that file, if it lists the machines of a cluster. The
+// errors quote nothing, because these files have secrets.
+func clusterSettings(envFile string) error {
+	dir := filepath.Dir(envFile)
+	entries, _ := os.ReadDir(dir) // without the directory there are no settings
+
+	var errs []error
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		text, _ := input.ReadRegularFile(path, input.MaxTextBytes) // what is large, or no regular file, has no settings
+		if clusterSetting.Match(input.DecodeBOM(text)) {
+			errs = append(errs, fmt.Errorf("%s sets join or initial-cluster without effect, so this member would found a store of its own: "+
+				"write COORDD_JOIN= or COORDD_INITIAL_CLUSTER= in %s, or name a YAML file there with COORDD_CONFIG_FILE=. "+
+				"For a single member, remove the setting, or move its file out of %s", path, envFile, dir))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // convertFirst comes before all other advice, because etcd cannot start on a directory that was handed over to coordd's user.
@@ -127,35 +175,38 @@ func isSameDir(a, b string) bool {
 
 // newNoteMistakesCommand returns the hidden command that coordd.service runs as root before the member. The member may not be
 // able to read its file of variables, and only the member knows its flags and so whether it has data. Therefore this command
-// finds the mistakes in the file, and leaves them in a note for the member to judge.
+// finds the mistakes in the files, and leaves them in notes for the member to judge.
 func newNoteMistakesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "__note-mistakes FILE",
 		Hidden: true,
 		Args:   cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var settings []string
-			for _, prefix := range variablePrefixes {
-				settings = append(settings, variables.Of(cmd.Root().Flags(), prefix)...)
-			}
-			unknown := variables.CheckFile(args[0], settings)
-			return noteMistakes(errors.Join(unknown, config.CheckFileName(args[0], os.Environ())))
+			unknown := variables.CheckFile(args[0], memberVariables(cmd.Root().Flags()))
+			misnamed := config.CheckFileName(args[0], os.Environ())
+			return errors.Join(writeNote(mistakesNote, errors.Join(unknown, misnamed)), writeNote(clusterNote, clusterSettings(args[0])))
 		},
 	}
 }
 
-// notePath returns the path of the note in the unit's RuntimeDirectory=, or "" without such a directory.
-func notePath() string {
+// The names of the notes.
+const (
+	mistakesNote = "mistakes-in-settings"
+	clusterNote  = "cluster-settings" // mistakes only if the member knows of no cluster
+)
+
+// notePath returns the path of a note in the unit's RuntimeDirectory=, or "" without such a directory.
+func notePath(name string) string {
 	dirs := filepath.SplitList(os.Getenv("RUNTIME_DIRECTORY"))
 	if len(dirs) == 0 {
 		return ""
 	}
-	return filepath.Join(dirs[0], "mistakes-in-settings")
+	return filepath.Join(dirs[0], name)
 }
 
-// noteMistakes replaces the note. mistakes has one in each line, or is nil.
-func noteMistakes(mistakes error) error {
-	path := notePath()
+// writeNote replaces a note. mistakes has one in each line, or is nil.
+func writeNote(name string, mistakes error) error {
+	path := notePath(name)
 	if path == "" { // the journal gets them instead
 		return mistakes
 	}
@@ -175,8 +226,8 @@ func noteMistakes(mistakes error) error {
 	return errors.Join(err, note.Chmod(0o644), note.Close()) // the unit's umask would hide it from the member
 }
 
-// notedMistakes returns the mistakes in the note.
-func notedMistakes() []string {
-	note, _ := input.ReadRegularFile(notePath(), input.MaxTextBytes) // without mistakes there is no note
+// readNote returns the mistakes in a note.
+func readNote(name string) []string {
+	note, _ := input.ReadRegularFile(notePath(name), input.MaxTextBytes) // without mistakes there is no note
 	return strings.FieldsFunc(string(note), func(r rune) bool { return r == '\n' })
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/coordd/coordd/cmd/internal/variables"
 	"github.com/coordd/coordd/coordd/local"
 	"github.com/coordd/coordd/e2e/testenv"
 )
@@ -67,6 +68,10 @@ func TestMistakesStopOnlyAMemberWithoutData(t *testing.T) {
 		"ETCD_JION is not a setting, and the nearest one is ETCD_JOIN:":                   {files: envFile("ETCD_JION=a,b,c")},
 		"ETCD_DATADIR is not a setting, and the nearest one is ETCD_DATA_DIR:":            {files: envFile("ETCD_DATADIR=old")},
 		"coordd.service.env is not read: move its settings to coordd.env":                 {files: map[string]string{"coordd.service.env": "COORDD_JOIN=a"}},
+
+		"in the environment, COORDD_JION is not a setting, and the nearest one is COORDD_JOIN:": {environ: "COORDD_JION=a,b,c"},
+		"in the environment, coordd_join is not a setting, and the nearest one is COORDD_JOIN:": {environ: "coordd_join=a,b,c"},
+		"in the environment, ETCD_INTIAL_CLUSTR is not a setting":                               {environ: "ETCD_INTIAL_CLUSTR=a"},
 
 		"ETCD_DATA_DIR names the data directory old, but COORDD_DATA_DIR overrides it with data. If etcd wrote": {environ: "ETCD_DATA_DIR=old"},
 		"c.yaml names the data directory old, but COORDD_DATA_DIR overrides it with data": {
@@ -187,4 +192,88 @@ func TestNoteIsReplaced(t *testing.T) {
 	wantError(t, err, "COORDD_ZONE")
 	_, err = start{environ: environ, files: envFile("COORDD_ZONE=a")}.run(t)
 	testenv.Must(t, err)
+}
+
+func TestTypoInTheFileIsReportedOnce(t *testing.T) {
+	enterEmptyMachine(t)
+	_, err := start{environ: "COORDD_JION=a", files: envFile("COORDD_JION=a")}.run(t)
+	if got := strings.Count(fmt.Sprint(err), "COORDD_JION"); got != 1 {
+		t.Errorf("the error names the variable %d times: %v", got, err)
+	}
+}
+
+func TestVariablesOfOthersAreNoMistakes(t *testing.T) {
+	settings := memberVariables(newCommand(io.Discard).Flags())
+	for owner, names := range map[string]string{
+		"images and scripts": `COORDD_VERSION COORDD_IMAGE COORDD_TAG COORDD_HOME COORDD_HOST COORDD_OPTS ETCD_VER ETCD_VERSION ETCD_IMAGE
+			ETCD_IMAGE_TAG ETCD_BIN ETCD_CONF ETCD_CERT ETCD_CERTS ETCD_LOGS ETCD_MODE ETCD_NODE ETCD_NODES ETCD_ROLE ETCD_PORTS ETCD_SSL_DIR
+			ETCD_LOG_DIR ETCD_UNSUPPORTED_ARCH ETCD_ENDPOINTS ETCD_CA_CERT_FILE ETCDCTL_API ETCDCTL_CERT_FILE NAME ZONE HOSTNAME PATH`,
+		"Compose": "ETCD1_NAME ETCD_NAME_2 COORDD_1_NAME ETCD_IP",
+		"Kubernetes": `COORDD_PORT COORDD_SERVICE_HOST COORDD_SERVICE_PORT COORDD_SERVICE_PORT_CLIENT COORDD_PEER_PORT COORDD_PEER_PORT_2380_TCP
+			COORDD_CLIENT_PORT COORDD_METRICS_PORT COORDD_PORT_2379_TCP_ADDR ETCD_PORT ETCD_SERVICE_HOST ETCD_HEADLESS_PORT`,
+		"Bitnami": `ALLOW_NONE_AUTHENTICATION ETCD_ROOT_PASSWORD ETCD_CONF_FILE ETCD_CONF_DIR ETCD_BASE_DIR ETCD_BIN_DIR ETCD_TMP_DIR
+			ETCD_VOLUME_DIR ETCD_ON_K8S ETCD_CLUSTER_DOMAIN ETCD_START_FROM_SNAPSHOT ETCD_DISASTER_RECOVERY ETCD_INIT_SNAPSHOT_FILENAME
+			ETCD_SNAPSHOTS_DIR ETCD_DAEMON_USER ETCD_NEW_MEMBERS_ENV_FILE ETCD_DISABLE_PRESTOP MY_POD_NAME MY_STS_NAME`,
+		"our programs": "COORDD_CREDENTIALS COORDD_LOCK COORDD_SLOT COORDD_TOKEN COORDD_DUE COORDCTL_KEY COORDD_data-dir ETCD_LOG_OUTPUT",
+	} {
+		if err := variables.CheckEnvironment(strings.Fields(names), settings); err != nil {
+			t.Errorf("%s: %v", owner, err)
+		}
+	}
+}
+
+func TestUnreadClusterStopsAMemberThatWouldFoundAStore(t *testing.T) {
+	for _, c := range [][2]string{
+		{"coordd.yaml", "name: a\ninitial-cluster: a=http://s3cret:2380"},
+		{"coordd.yaml", "join:\n  - s3cret"},
+		{"coordd.yaml", "join:\r\n- s3cret"},
+		{"coordd.json", `{"Join": ["s3cret"]}`},
+		{"coordd.conf", "  join = s3cret"},
+		{"coordd.env.txt", "\ufeffCOORDD_JOIN=s3cret"},
+		{"etcd", "# a\nexport ETCD_INITIAL_CLUSTER='a=http://s3cret:2380'"},
+		{"coordd.env", "JOIN=s3cret"},
+		{"coordd.env", "--join=s3cret"},
+		{"coordd.env", `OPTS="--join s3cret"`},
+	} {
+		t.Run(c[0], func(t *testing.T) {
+			enterEmptyMachine(t)
+			_, err := start{files: map[string]string{c[0]: c[1]}}.run(t)
+			wantError(t, err, c[0]+" sets join or initial-cluster without effect")
+			if strings.Contains(fmt.Sprint(err), "s3cret") {
+				t.Errorf("the error has the value: %v", err)
+			}
+		})
+	}
+
+	unread := map[string]string{"old.yaml": "join: a"}
+	t.Run("with data", func(t *testing.T) {
+		enterEmptyMachine(t)
+		for _, s := range []start{{}, {files: unread}} {
+			_, err := s.run(t)
+			testenv.Must(t, err)
+		}
+	})
+	t.Run("with a cluster", func(t *testing.T) {
+		enterEmptyMachine(t)
+		_, err := start{flags: "--name=a --initial-cluster=a=" + os.Getenv("COORDD_LISTEN_PEER_URLS"), files: unread}.run(t)
+		testenv.Must(t, err)
+	})
+}
+
+func TestOtherLinesAreNoClusterSettings(t *testing.T) {
+	texts := []string{
+		"# join: a\n  ; JOIN=a\nname: a # join: b\n#COORDD_JOIN=a", "initial-cluster:\n\n# a\nname: a", "ETCD_INITIAL_CLUSTER=\"\"\nA=b",
+		"initial-cluster-state: new\nETCD_INITIAL_CLUSTER_TOKEN=a", "password = x-join=a\nrejoin=a",
+	}
+	for _, shipped := range []string{"coordd.env", "backup.env"} {
+		text, err := os.ReadFile("../../deploy/systemd/" + shipped)
+		testenv.Must(t, err)
+		texts = append(texts, string(text))
+	}
+
+	for _, text := range texts {
+		if found := clusterSetting.FindString(text); found != "" {
+			t.Errorf("%q counts as a setting", found)
+		}
+	}
 }

@@ -40,13 +40,21 @@ func newCheckBackupCommand() *cobra.Command {
 		Args:   cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			settings := slices.DeleteFunc(variables.Listed(""), func(name string) bool { return !isBackupVariable(name) })
-			errs := []error{variables.CheckFile(args[0], settings)}
+			errs := []error{variables.CheckFile(args[0], settings), config.CheckFileName(args[0], os.Environ(), "coordd-backup")}
 			for _, name := range args[1:] {
 				errs = append(errs, variables.CheckName(name, settings))
 			}
 			return errors.Join(errs...)
 		},
 	}
+}
+
+// memberVariables returns the variables of the flags that a member's help shows.
+func memberVariables(flags *pflag.FlagSet) (names []string) {
+	for _, prefix := range variablePrefixes {
+		names = append(names, variables.Of(flags, prefix)...)
+	}
+	return names
 }
 
 func isMemberVariable(flags *pflag.FlagSet, name string) bool {

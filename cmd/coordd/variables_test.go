@@ -27,6 +27,10 @@ func TestBackupRefusesMisspelledSettings(t *testing.T) {
 		{file: "BACKUP_KEPP=90d", want: "backup.env:1: BACKUP_KEPP is not a setting, and the nearest one is BACKUP_KEEP:"},
 		{file: "BAKCUP_KEEP=90d", want: "the nearest one is BACKUP_KEEP:"},
 		{file: "COORDD_ENDPOINTS=a", want: "the nearest one is COORDCTL_ENDPOINTS:"},
+		{file: "KEEP=90d", want: "KEEP is not a setting, and the nearest one is BACKUP_KEEP:"},
+		{file: "--keep=90d", want: "--keep is not a setting, and the nearest one is BACKUP_KEEP:"},
+		{file: "--user=a", want: "the nearest one is COORDCTL_USER:"},
+		{file: "USER=a\nPATH=/bin\nDEBUG=1\nHOME=/"},
 		{names: "BACKUP_KEEP COORDCTL_USR", want: "COORDCTL_USR is not a setting, and the nearest one is COORDCTL_USER:"},
 	} {
 		testenv.Must(t, os.WriteFile("backup.env", []byte(c.file), 0o600))
@@ -34,6 +38,15 @@ func TestBackupRefusesMisspelledSettings(t *testing.T) {
 		cmd.SetArgs(strings.Fields("__check-backup backup.env " + c.names))
 		wantError(t, cmd.Execute(), c.want)
 	}
+}
+
+func TestBackupRefusesAMisnamedFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	testenv.Must(t, os.WriteFile("backup.env", []byte("#BACKUP_KEEP=7d"), 0o600)) // as from the package
+	testenv.Must(t, os.WriteFile("coordd-backup.env", []byte("BACKUP_KEEP=90d"), 0o600))
+	cmd := newCommand(io.Discard)
+	cmd.SetArgs([]string{"__check-backup", "backup.env"})
+	wantError(t, cmd.Execute(), "coordd-backup.env is not read: move its settings to backup.env")
 }
 
 // wantError checks that err contains a text, or that it is nil if the text is empty.

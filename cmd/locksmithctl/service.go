@@ -95,7 +95,7 @@ func (s *session) checkHolderVariables(unit string, environ []string) error {
 	return config.CheckUnitVariables(elected.VariablesFile(unit), isSetting, environ)
 }
 
-// checkHolderNames refuses to hold a lease for a unit if the name of its file, or a name in that file, is misspelled. The lost
+// checkHolderNames refuses to hold a lease for a unit if the name of its file, or of a variable, is misspelled. The lost
 // setting may be the name of the election, or the store.
 func (s *session) checkHolderNames(unit string, environ []string) error {
 	path := elected.VariablesFile(unit)
@@ -103,8 +103,15 @@ func (s *session) checkHolderNames(unit string, environ []string) error {
 		return nil
 	}
 
-	unknown := variables.CheckFile(path, variables.Of(s.cmd.Flags(), variablePrefix))
-	if err := errors.Join(unknown, config.CheckFileName(path, environ)); err != nil {
+	settings := variables.Of(s.cmd.Flags(), variablePrefix)
+	unknown := variables.CheckFile(path, settings)
+	if unknown == nil { // the environment repeats the mistakes of the file
+		unknown = variables.CheckEnvironment(environ, settings)
+	}
+
+	name := elected.DefaultName(unit)
+	misnamed := config.CheckFileName(path, environ, "lock-leader@"+name, "lock-timer@"+name)
+	if err := errors.Join(unknown, misnamed); err != nil {
 		return s.holderFailure(&advice.Error{Text: strings.ReplaceAll(err.Error(), "\n", "; ")})
 	}
 	return nil

@@ -36,6 +36,10 @@ func TestUnitsRefuseSettingsWithoutEffect(t *testing.T) {
 
 	write("/etc/coordd/coordd.env", "COORDD_JION=127.0.0.1")
 	refuses("coordd", "coordd.env:1: COORDD_JION is not a setting, and the nearest one is COORDD_JOIN")
+	write("/etc/coordd/coordd.env", "")
+	write("/etc/coordd/coordd.yaml", "join: 127.0.0.1")
+	refuses("coordd", "coordd.yaml sets join or initial-cluster without effect")
+	sh("rm /etc/coordd/coordd.yaml")
 	write("/etc/coordd/coordd.env", "ETCD_DATA_DIR=/srv/data")
 	refuses("coordd", "If /srv/data is for coordd, set COORDD_DATA_DIR=/srv/data")
 	sh(`test -z "$(ls /var/lib/coordd)"`)
@@ -55,5 +59,10 @@ func TestUnitsRefuseSettingsWithoutEffect(t *testing.T) {
 		refuses(holder+"a", "a.env:1: LOCKSMITHCTL_NAEM is not a setting, and the nearest one is LOCKSMITHCTL_NAME")
 		write("/etc/locksmith/services/b.service.env", "LOCKSMITHCTL_NAME=other")
 		refuses(holder+"b", "b.service.env is not read: move its settings to b.env")
+		write("/etc/locksmith/services/lock-leader@c.conf", "LOCKSMITHCTL_NAME=other")
+		refuses(holder+"c", "lock-leader@c.conf is not read: move its settings to c.env")
+		m.WriteFile("/etc/systemd/system/"+holder+"d.service.d/own.conf", "[Service]\nEnvironment=LOCKSMITHCTL_NAEM=other\n")
+		sh("systemctl daemon-reload")
+		refuses(holder+"d", "LOCKSMITHCTL_NAEM is not a setting")
 	}
 }

@@ -34,3 +34,24 @@ func TestCheckFileName(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckFileNameOfSiblings(t *testing.T) {
+	for sibling, isRefused := range map[string]bool{
+		"app": true, "app.conf": true, "app.ENV": true, "app.env.txt": true, "app.timer.env": true, "lock-leader@app.env": true,
+
+		"app.v2.env": false, "app.conf.env": false, "app2.env": false, "App.env": false, "lock-leader@app2.env": false,
+		"app.pem": false, "app/password": false, "app.env~": false, ".app.env.swp": false, "app.env.dpkg-old": false, "app.env.bak": false,
+	} {
+		dir := t.TempDir()
+		own, path := filepath.Join(dir, "app.env"), filepath.Join(dir, sibling)
+		testenv.Must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		testenv.Must(t, os.WriteFile(path, []byte("LOCKSMITHCTL_NAME=a\n"), 0o600))
+		if err := CheckFileName(own, nil, "lock-leader@app"); (err != nil) != isRefused {
+			t.Errorf("%s: the error is %v, want one: %t", sibling, err, isRefused)
+		}
+		testenv.Must(t, CheckFileName(own, []string{"LOCKSMITHCTL_NAME=a"}, "lock-leader@app")) // a drop-in names the file
+
+		testenv.Must(t, os.WriteFile(own, []byte("LOCKSMITHCTL_NAME=b\n"), 0o600))
+		testenv.Must(t, CheckFileName(own, nil, "lock-leader@app"))
+	}
+}

@@ -1,4 +1,4 @@
-// Package variables knows the environment variables that our programs read, and finds the misspelled ones in the file of a unit.
+// Package variables knows the environment variables that our programs read, and finds the misspelled ones.
 package variables
 
 import (
@@ -32,9 +32,9 @@ func IsKnown(name string) bool {
 	return slices.Contains(strings.Fields(known), name) || config.IsVariable(name)
 }
 
-// isLookalike reports whether a name is close to a setting only by chance. Scripts and wrappers of etcd keep these in its file.
-func isLookalike(name string) bool {
-	return slices.Contains([]string{"ETCD_CERTS", "ETCD_HOME", "ETCD_NODE", "ETCD_PORT", "ETCD_PORTS", "ETCD_SSL_DIR"}, name)
+// isCommon reports whether other software commonly reads a name that is also that of a setting without its prefix.
+func isCommon(name string) bool {
+	return slices.Contains([]string{"DEBUG", "GROUP", "OUTPUT", "PASSWORD", "PREFIX", "TIMEOUT", "USER", "VERSION"}, name)
 }
 
 // isOurs reports whether a name looks like that of one of our settings.

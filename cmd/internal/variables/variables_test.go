@@ -18,7 +18,7 @@ func TestCheckFile(t *testing.T) {
 		"LOCKSMITHCTL_NAME=s3cret\nLOCKSMITHCTL_TTL=\nLOCKSMITHCTL_etcd_cafile=a\n":        "",
 		"COORDD_CREDENTIALS=a\nLOCKSMITHD_STORE_TIMEOUT=1s\nCOORDCTL_USER=a\nBACKUP_KEEP=": "",
 		"# LOCKSMITHCTL_NAEM=a\n; COORDD_JION=a\nBackup of a=b\nPGHOST=a\n":                "",
-		"MY_LOCKSMITHCTL_NAME=a\nNAME=a\nTZ=UTC\nETCD_JION=a":                              "",
+		"MY_LOCKSMITHCTL_NAME=a\nTIMEOUT=1\nTZ=UTC\nETCD_JION=a":                           "",
 		"LOCKSMITHCTL_CHECK='env\nBACKUP_DIR=a probe'\n":                                   "",
 
 		"LOCKSMITHCTL_NAEM=s3cret":               ":1: LOCKSMITHCTL_NAEM is not a setting, and the nearest one is LOCKSMITHCTL_NAME:",
@@ -30,6 +30,8 @@ func TestCheckFile(t *testing.T) {
 		"LOCKSMITHCTL_CHEK=":                     "is LOCKSMITHCTL_CHECK:",
 		"LOCKSMITCTL_NAME=s3cret":                "is LOCKSMITHCTL_NAME:",
 		"OLCKSMITCTL_NAME=s3cret":                "is LOCKSMITHCTL_NAME:",
+		"NAME=s3cret":                            "is LOCKSMITHCTL_NAME:",
+		"--ttl=s3cret":                           "is LOCKSMITHCTL_TTL:",
 		"BACKUP_DIR=s3cret":                      "BACKUP_DIR is not a setting: remove it",
 		"BACKUP_DIR=s3cret\nCOORDINATOR=s3cret":  ":2: COORDINATOR is not a setting",
 	} {
