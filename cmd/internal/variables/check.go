@@ -96,9 +96,11 @@ func isNearMiss(name, setting string) bool {
 		return false
 	}
 
-	// Two errors turn a short word into another one: PORT is no misspelled CORS.
-	key := keyOf(setting)
-	if len(key) < 8 && strings.HasPrefix(name, strings.TrimSuffix(setting, key)) {
+	// Two errors turn a short word into another one: PORT is no misspelled CORS, and ETL no misspelled ETCD.
+	prefix, key, _ := strings.Cut(setting, "_")
+	isInShortKey := len(key) < 8 && strings.HasPrefix(name, prefix+"_")
+	isInShortPrefix := prefix == "ETCD" && strings.HasSuffix(name, "_"+key)
+	if isInShortKey || isInShortPrefix {
 		return distance(name, setting) <= 1
 	}
 	return distance(name, setting) <= 2
