@@ -30,7 +30,8 @@ import (
 // askOpenTimeout limits how long a machine with an open port waits for one that is open too.
 const askOpenTimeout = 10 * time.Second
 
-var errNoMember = errors.New("coordd: this new machine has an open port, and no member answers whether its cluster is open too")
+var errNoMember = errors.New("coordd: this new machine has an open port, and no member answers whether its cluster is open too. " +
+	"Start it again when a member runs, or give --allow-open (COORDD_ALLOW_OPEN=true)")
 
 // openURLs returns the URLs of the open ports. Users protect only the client port, and with AllowPlain the secret protects none.
 func (c *Config) openURLs(p *ports, hasUsers bool) (clients, peers []string) {
@@ -130,35 +131,51 @@ func (c *Config) admitOpenPorts(p *ports, data *storage.Storage, log *slog.Logge
 // checkFirstStart judges the open ports of data that have no record of their exposure.
 func (c *Config) checkFirstStart(p *ports, data *storage.Storage) error {
 	switch {
-	case data.Observes(), data.Recovered.LastIndex() == 0: // it has just joined
+	case data.IsEmpty(): // it has just joined
 		return c.checkClusterIsOpen(p, data, "this new machine does not open its cluster to the network", errNoMember)
-	case data.BeginsCluster(): // as after a restore
+	case !data.Observes() && data.BeginsCluster(): // as after a restore
 		clients, peers := c.openURLs(p, data.Store.Auth().Enabled())
 		return c.refuseOpen("this machine does not start a new cluster with the data in "+c.dataDir(), slices.Concat(clients, peers))
 	}
 	return c.checkNotOpened(p, data, c.presumeExposure(data))
 }
 
-// presumeExposure returns the exposure of a member that has run under etcd or an earlier release.
+// presumeExposure returns the exposure of a machine that has run under etcd or an earlier release. A port counts as exposed
+// unless the URLs that the members have advertised show otherwise.
 func (c *Config) presumeExposure(data *storage.Storage) datadir.Exposure {
-	if !c.joins() || !data.HasRun(data.MemberID) { // its own settings say where it has listened, or its cluster has admitted it
-		return datadir.Exposure{Client: true, Peer: true}
-	}
-
-	// What a single member has advertised proves nothing, because nobody had to reach it there.
 	members := data.Store.Members()
-	if len(members) == 1 && c.resolver != nil && !c.resolver.wasOnNetwork() {
+	servedAt := member.ByID(members, data.MemberID).GetClientUrls()
+	isUnchanged := slices.Equal(slices.Sorted(slices.Values(servedAt)), slices.Sorted(slices.Values(c.AdvertiseClientURLs)))
+
+	switch {
+	case len(servedAt) == 0: // an observer, or a member that its cluster has admitted
+		return datadir.Exposure{Client: true, Peer: true}
+	case !c.joins() && isUnchanged: // a container may well listen on the network, and advertise loopback
+		return datadir.Exposure{Client: true, Peer: true}
+	case len(members) == 1 && c.resolver != nil && !c.resolver.wasOnNetwork(): // nobody had to reach it where it advertised
 		return datadir.Exposure{}
 	}
 
-	var servedAt []string
 	for _, m := range members {
-		servedAt = append(servedAt, m.GetClientUrls()...)
+		servedAt = slices.Concat(servedAt, m.GetClientUrls())
 	}
 	return datadir.Exposure{
-		Client: onNetwork(servedAt) || !onNetwork(c.AdvertiseClientURLs),
-		Peer:   onNetwork(member.PeerURLs(members)) || !onNetwork(c.InitialAdvertisePeerURLs),
+		Client: !c.isMoreExposed(c.AdvertiseClientURLs, servedAt),
+		Peer:   !c.isMoreExposed(c.InitialAdvertisePeerURLs, member.PeerURLs(members)),
 	}
+}
+
+// isMoreExposed reports whether URLs are the first of a port on the network, or its first without TLS there.
+func (c *Config) isMoreExposed(urls, before []string) bool {
+	if onNetwork(urls) && !onNetwork(before) {
+		return true
+	}
+	if c.AllowPlain { // the move to a secret writes https into the store, but not into the settings
+		return false
+	}
+
+	plain := func(all []string) []string { return slices.DeleteFunc(slices.Clone(all), hasTLS) }
+	return onNetwork(plain(urls)) && !onNetwork(plain(before))
 }
 
 // checkNotOpened refuses an open port that was not exposed before.

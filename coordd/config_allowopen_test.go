@@ -208,6 +208,10 @@ func TestLaterStartOpensNoPort(t *testing.T) {
 		check(t, os.Remove(filepath.Join(c.layout().Member(), "exposure")))
 		return withNetworkPorts(t, c, "client", "peer")
 	}
+	advertising := func(url string, start func(*testing.T, Config) Config) func(*testing.T, Config) Config {
+		return func(t *testing.T, c Config) Config { c.AdvertiseClientURLs = []string{url}; return start(t, c) }
+	}
+	const withTLS, withoutTLS = "https://192.0.2.1:2379", "http://192.0.2.1:2379"
 	type starts = []func(*testing.T, Config) Config
 
 	for name, c := range map[string]struct {
@@ -221,7 +225,10 @@ func TestLaterStartOpensNoPort(t *testing.T) {
 		"it was open before it had them":  {starts{allowed("client"), certified, plain("client")}, false, true},
 		"only the peer port was open":     {starts{allowed("peer"), plain("client", "peer")}, false, true},
 		"users, but the peer port":        {starts{plain("client"), plain("peer", "client")}, true, true},
+		"an upgrade that leaves loopback": {starts{plain(), advertising(withoutTLS, upgraded)}, false, true},
+		"an upgrade that drops TLS":       {starts{advertising(withTLS, certified), advertising(withoutTLS, upgraded)}, false, true},
 
+		"an upgrade with a new name": {starts{advertising(withoutTLS, allowed("client")), advertising("http://a.example:2379", upgraded)}, false, false},
 		"--allow-open, once":         {starts{plain(), allowed("client"), plain("client")}, false, false},
 		"a start on loopback":        {starts{allowed("client", "peer"), plain(), plain("client", "peer")}, false, false},
 		"an open member grows":       {starts{allowed("client"), plain("client", "peer")}, false, false},

@@ -74,6 +74,23 @@ func TestOnlyFoundingAnOpenClusterNeedsTheFlag(t *testing.T) {
 	harness.AwaitLog(t, joiner.Member, openWarning)
 }
 
+func TestObserverOfAnEarlierReleaseRestartsWithoutItsCluster(t *testing.T) {
+	t.Parallel()
+	net := newNetwork(t)
+	voter, observer := newOpenMachine(t, net, "voter"), newOpenMachine(t, net, "observer")
+	join := "--join=" + voter.host.Address
+	harness.StartReady(t, voter.Member, join, "--allow-open")
+	voter.ctl("put", "fruit", "pear")
+	harness.StartReady(t, observer.Member, join)
+	observer.ctl("get", "fruit")
+	observer.Stop()
+	voter.Stop()
+
+	testenv.Must(t, os.Remove(filepath.Join(observer.DataDir, "member", "exposure")))
+	testenv.Must(t, observer.Start(join))
+	observer.ctl("get", "fruit", "--consistency=s")
+}
+
 func TestJoinDoesNotOpenExistingData(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t)

@@ -258,6 +258,15 @@ func (s *Storage) HasRun(id uint64) bool {
 	return len(member.ByID(s.Store.Members(), id).GetClientUrls()) > 0
 }
 
+// IsEmpty reports whether the machine has joined a cluster, and has received nothing from it yet.
+func (s *Storage) IsEmpty() bool {
+	if s.Observes() {
+		applied, _ := s.Store.Applied()
+		return applied == 0
+	}
+	return s.Recovered.LastIndex() == 0
+}
+
 // BeginsCluster reports whether the data are the first state of a cluster, empty or restored, of which no member was ever ready.
 // The log counts too, because after a crash the store may lack the client URLs.
 func (s *Storage) BeginsCluster() bool {
