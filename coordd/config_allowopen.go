@@ -22,8 +22,8 @@ import (
 // first open port. It would do so if it
 //
 //   - starts a new cluster, empty or restored;
-//   - opens a port that was on loopback, or required a certificate, at its earlier starts;
-//   - joins or observes a cluster that has no open port, as the gRPC proxy does too.
+//   - opens a port that was on loopback, or required a certificate, at its last start;
+//   - joins or observes a cluster in which that port is not open, as the gRPC proxy does too.
 //
 // A cluster that is open already keeps running and growing: a refusal would turn an upgrade into an outage.
 
@@ -110,15 +110,14 @@ func (c *Config) admitOpenPorts(p *ports, data *storage.Storage, log *slog.Logge
 		return refusal
 	}
 
-	// A port on loopback keeps its record: a start for a repair, or before the network is up, must not forbid the next one.
-	now := before
+	// A repair by hand, or a start with Join before the network is up, may be on loopback. That must not forbid the next start.
+	mayBeInterim := c.ForceNewCluster || c.resolver != nil
+	if mayBeInterim && !slices.ContainsFunc(slices.Concat(p.clients, p.peers), isReachable) {
+		return nil
+	}
+
 	clients, peers := c.openURLs(p, false)
-	if slices.ContainsFunc(p.clients, isReachable) {
-		now.Client = len(clients) > 0
-	}
-	if slices.ContainsFunc(p.peers, isReachable) {
-		now.Peer = len(peers) > 0
-	}
+	now := datadir.Exposure{Cluster: data.ClusterID, Client: len(clients) > 0, Peer: len(peers) > 0}
 	if isKnown && now == before {
 		return nil
 	}
@@ -178,26 +177,35 @@ func (c *Config) isMoreExposed(urls, before []string) bool {
 	return onNetwork(plain(urls)) && !onNetwork(plain(before))
 }
 
-// checkNotOpened refuses an open port that was not exposed before.
-func (c *Config) checkNotOpened(p *ports, data *storage.Storage, before datadir.Exposure) error {
-	clients, peers := c.openURLs(p, data.Store.Auth().Enabled())
+// newlyOpen returns the open URLs of the ports that were not exposed before.
+func (c *Config) newlyOpen(p *ports, hasUsers bool, before datadir.Exposure) []string {
+	clients, peers := c.openURLs(p, hasUsers)
 	if before.Client && len(clients) > 0 { // all keys are open already, and a single member needs its peer port to grow
 		return nil
 	}
-
-	opened := clients
-	if !before.Peer {
-		opened = append(opened, peers...)
+	if before.Peer {
+		return clients
 	}
+	return slices.Concat(clients, peers)
+}
+
+// checkNotOpened refuses an open port that this machine has not exposed before.
+func (c *Config) checkNotOpened(p *ports, data *storage.Storage, before datadir.Exposure) error {
+	opened := c.newlyOpen(p, data.Store.Auth().Enabled(), before)
 	return c.refuseOpen("this machine has so far been on loopback or protected, and does not open its data to the network", opened)
 }
 
-// checkClusterIsOpen refuses the open ports of this machine, unless a source or a member has an open port too. It fails with
-// silence if none of them answers.
+// checkClusterIsOpen refuses the open ports of this machine, unless they are open on a source or a member too. It fails with
+// silence if none of those answers.
 func (c *Config) checkClusterIsOpen(p *ports, data *storage.Storage, refusal string, silence error) error {
-	check := func(hasUsers bool) error { return c.refuseOpen(refusal, slices.Concat(c.openURLs(p, hasUsers))) }
-	if check(false) == nil { // whatever the cluster says
+	if c.refuseOpen(refusal, slices.Concat(c.openURLs(p, false))) == nil { // whatever the cluster says
 		return nil
+	}
+
+	isSelf := func(m *coordpb.Member) bool { return m.GetId() == data.MemberID }
+	asked := slices.Concat(member.At(data.Observe), slices.DeleteFunc(slices.Clone(data.Store.Members()), isSelf))
+	if len(asked) == 0 {
+		return silence
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), askOpenTimeout)
@@ -205,15 +213,10 @@ func (c *Config) checkClusterIsOpen(p *ports, data *storage.Storage, refusal str
 
 	// The store may be empty or old, so only the others know whether there are users.
 	verdict := silence
-	isSelf := func(m *coordpb.Member) bool { return m.GetId() == data.MemberID }
-	asked := slices.Concat(member.At(data.Observe), slices.DeleteFunc(slices.Clone(data.Store.Members()), isSelf))
 	_, err := peer.Members(ctx, p.security.peer.Dial, asked, func(answer *coordpb.MembersResponse) error {
-		switch {
-		case answer.GetClusterId() != data.ClusterID: // it says nothing about this cluster
-		case answer.GetClosed():
-			verdict = check(answer.GetHasUsers())
-		default:
-			return nil
+		if answer.GetClusterId() == data.ClusterID {
+			theirs := datadir.Exposure{Client: !answer.GetClientClosed(), Peer: !answer.GetPeerClosed()}
+			verdict = c.refuseOpen(refusal, c.newlyOpen(p, answer.GetHasUsers(), theirs))
 		}
 		return verdict
 	})

@@ -204,6 +204,7 @@ func TestLaterStartOpensNoPort(t *testing.T) {
 		c.ClientTLS = TLS{CertFile: own.CertFile, KeyFile: own.KeyFile, TrustedCAFile: ca.File}
 		return withNetworkPorts(t, c, "client")
 	}
+	forced := func(_ *testing.T, c Config) Config { c.ForceNewCluster = true; return c }
 	upgraded := func(t *testing.T, c Config) Config {
 		check(t, os.Remove(filepath.Join(c.layout().Member(), "exposure")))
 		return withNetworkPorts(t, c, "client", "peer")
@@ -221,6 +222,7 @@ func TestLaterStartOpensNoPort(t *testing.T) {
 	}{
 		"the client port leaves loopback": {starts{plain(), plain("client")}, false, true},
 		"the peer port leaves loopback":   {starts{plain(), plain("peer")}, false, true},
+		"it has returned to loopback":     {starts{allowed("client"), plain(), plain("client")}, false, true},
 		"certificates are dropped":        {starts{certified, plain("client")}, false, true},
 		"it was open before it had them":  {starts{allowed("client"), certified, plain("client")}, false, true},
 		"only the peer port was open":     {starts{allowed("peer"), plain("client", "peer")}, false, true},
@@ -230,7 +232,7 @@ func TestLaterStartOpensNoPort(t *testing.T) {
 
 		"an upgrade with a new name": {starts{advertising(withoutTLS, allowed("client")), advertising("http://a.example:2379", upgraded)}, false, false},
 		"--allow-open, once":         {starts{plain(), allowed("client"), plain("client")}, false, false},
-		"a start on loopback":        {starts{allowed("client", "peer"), plain(), plain("client", "peer")}, false, false},
+		"a repair on loopback":       {starts{allowed("client", "peer"), forced, plain("client", "peer")}, false, false},
 		"an open member grows":       {starts{allowed("client"), plain("client", "peer")}, false, false},
 		"users":                      {starts{plain("client")}, true, false},
 		"data of an earlier release": {starts{plain(), upgraded, plain("client", "peer")}, false, false},
@@ -274,12 +276,12 @@ func TestOpenClusterMovesToASecretAndGrowsMeanwhile(t *testing.T) {
 
 	s, _ := serveUntilCleanup(t, withNetworkPorts(t, moving(a, file), "peer"))
 	observer.Observe = a.ListenPeerURLs
-	serveAndStop(t, withNetworkPorts(t, moving(observer, file), "client", "peer"))
+	serveAndStop(t, withNetworkPorts(t, moving(observer, file), "peer"))
 
 	_, err := connectTo(t, s).MemberAddAsLearner(t.Context(), added.ListenPeerURLs)
 	check(t, err)
 	added.InitialCluster, added.InitialClusterState = "a="+a.ListenPeerURLs[0]+",added="+added.ListenPeerURLs[0], "existing"
-	serveAndStop(t, withNetworkPorts(t, moving(added, file), "client", "peer"))
+	serveAndStop(t, withNetworkPorts(t, moving(added, file), "peer"))
 }
 
 func TestObserverDoesNotOpenItsCluster(t *testing.T) {
@@ -305,10 +307,11 @@ func TestObserverDoesNotOpenItsCluster(t *testing.T) {
 		hasUsers             bool
 		advice               string // of the refusal, if there is one
 	}{
-		"certificates":             {certify, certifyPeers, "client peer", "client", false, "--trusted-ca-file"},
-		"a cluster on loopback":    {keep, keep, "", "client", false, "Listen on loopback"},
-		"--allow-plain":            {giveSecret, allowPlain, "client peer", "client", false, "Remove --allow-plain"},
-		"users, but the peer port": {keep, keep, "client", "peer", true, "--trusted-ca-file"},
+		"certificates":               {certify, certifyPeers, "client peer", "client", false, "--trusted-ca-file"},
+		"only the peer port is open": {certifyClients, keep, "client peer", "client", false, "--trusted-ca-file"},
+		"a cluster on loopback":      {keep, keep, "", "client", false, "Listen on loopback"},
+		"--allow-plain":              {giveSecret, allowPlain, "client peer", "client", false, "Remove --allow-plain"},
+		"users, but the peer port":   {keep, keep, "client", "peer", true, "--trusted-ca-file"},
 
 		"--allow-open":              {certify, func(c *Config) { certifyPeers(c); c.AllowOpen = true }, "client peer", "client", false, ""},
 		"an observer on loopback":   {certify, certifyPeers, "client peer", "", false, ""},
@@ -316,7 +319,7 @@ func TestObserverDoesNotOpenItsCluster(t *testing.T) {
 		"a secret":                  {giveSecret, giveSecret, "client peer", "client peer", false, ""},
 		"users":                     {certifyPeers, certifyPeers, "client peer", "client", true, ""},
 		"a cluster open to clients": {certifyPeers, certifyPeers, "client peer", "client", false, ""},
-		"a cluster open to peers":   {certifyClients, keep, "client peer", "client", false, ""},
+		"a cluster open to peers":   {certifyClients, certifyClients, "client peer", "client peer", false, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			source, observer := machine(t, "a"), machine(t, "o")

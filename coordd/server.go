@@ -96,7 +96,7 @@ func (s *Server) start(cfg *Config) (err error) {
 	}
 	data := cfg.forStorage(s.ports.security.peer.Dial, s.log)
 	data.FoundingRefusal = cfg.checkFounding(s.ports)
-	data.IsClosed = func(hasUsers bool) bool { return len(slices.Concat(cfg.openURLs(s.ports, hasUsers))) == 0 }
+	data.OpenURLs = func(hasUsers bool) (clients, peers []string) { return cfg.openURLs(s.ports, hasUsers) }
 	if s.storage, err = storage.Open(data); err != nil {
 		return err
 	}

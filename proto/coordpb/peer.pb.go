@@ -485,8 +485,9 @@ type MembersResponse struct {
 	Removed bool `protobuf:"varint,5,opt,name=removed,proto3" json:"removed,omitempty"`
 	// callers has the peer URLs of members that have called lately. So members that have moved find each other.
 	Callers []string `protobuf:"bytes,6,rep,name=callers,proto3" json:"callers,omitempty"`
-	// closed says that no port of the machine lets anyone on the network read and change all keys. Earlier releases never say so.
-	Closed bool `protobuf:"varint,7,opt,name=closed,proto3" json:"closed,omitempty"`
+	// These say that a port of the machine does not let anyone on the network read and change all keys. Earlier releases never say so.
+	ClientClosed bool `protobuf:"varint,7,opt,name=client_closed,json=clientClosed,proto3" json:"client_closed,omitempty"`
+	PeerClosed   bool `protobuf:"varint,9,opt,name=peer_closed,json=peerClosed,proto3" json:"peer_closed,omitempty"`
 	// has_users says that user authentication is enabled in the store of the machine.
 	HasUsers      bool `protobuf:"varint,8,opt,name=has_users,json=hasUsers,proto3" json:"has_users,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -565,9 +566,16 @@ func (x *MembersResponse) GetCallers() []string {
 	return nil
 }
 
-func (x *MembersResponse) GetClosed() bool {
+func (x *MembersResponse) GetClientClosed() bool {
 	if x != nil {
-		return x.Closed
+		return x.ClientClosed
+	}
+	return false
+}
+
+func (x *MembersResponse) GetPeerClosed() bool {
+	if x != nil {
+		return x.PeerClosed
 	}
 	return false
 }
@@ -2216,7 +2224,7 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\x0eMembersRequest\x12\x14\n" +
 	"\x05waits\x18\x01 \x01(\bR\x05waits\x12\x1b\n" +
 	"\tpeer_urls\x18\x02 \x03(\tR\bpeerUrls\x12(\n" +
-	"\x06caller\x18\x03 \x01(\v2\x10.coordpb.MachineR\x06caller\"\x9c\x02\n" +
+	"\x06caller\x18\x03 \x01(\v2\x10.coordpb.MachineR\x06caller\"\xca\x02\n" +
 	"\x0fMembersResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12)\n" +
@@ -2224,8 +2232,10 @@ const file_coordpb_peer_proto_rawDesc = "" +
 	"\awaiting\x18\x03 \x01(\v2\x10.coordpb.WaitingR\awaiting\x12*\n" +
 	"\amachine\x18\x04 \x01(\v2\x10.coordpb.MachineR\amachine\x12\x18\n" +
 	"\aremoved\x18\x05 \x01(\bR\aremoved\x12\x18\n" +
-	"\acallers\x18\x06 \x03(\tR\acallers\x12\x16\n" +
-	"\x06closed\x18\a \x01(\bR\x06closed\x12\x1b\n" +
+	"\acallers\x18\x06 \x03(\tR\acallers\x12#\n" +
+	"\rclient_closed\x18\a \x01(\bR\fclientClosed\x12\x1f\n" +
+	"\vpeer_closed\x18\t \x01(\bR\n" +
+	"peerClosed\x12\x1b\n" +
 	"\thas_users\x18\b \x01(\bR\bhasUsers\"\xd3\x02\n" +
 	"\aMachine\x12\x18\n" +
 	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\x1d\n" +

@@ -31,12 +31,17 @@ func (s *Storage) Describe(hasLeader bool) *coordpb.Machine {
 // Answer returns the answer to another machine's call of Members.
 func (s *Storage) Answer(r *coordpb.MembersRequest, hasLeader bool) *coordpb.MembersResponse {
 	caller, hasUsers := r.GetCaller(), s.Store.Auth().Enabled()
-	return &coordpb.MembersResponse{
+	answer := &coordpb.MembersResponse{
 		ClusterId: s.ClusterID, Members: s.Store.Members(), Machine: s.Describe(hasLeader),
-		Removed: caller.GetClusterId() == s.ClusterID && s.ConfirmsRemoval(caller.GetId(), hasLeader),
-		Callers: s.callers.Exchange(time.Now(), caller),
-		Closed:  s.IsClosed != nil && s.IsClosed(hasUsers), HasUsers: hasUsers,
+		Removed:  caller.GetClusterId() == s.ClusterID && s.ConfirmsRemoval(caller.GetId(), hasLeader),
+		Callers:  s.callers.Exchange(time.Now(), caller),
+		HasUsers: hasUsers,
 	}
+	if s.OpenURLs != nil {
+		clients, peers := s.OpenURLs(hasUsers)
+		answer.ClientClosed, answer.PeerClosed = len(clients) == 0, len(peers) == 0
+	}
+	return answer
 }
 
 // Callers returns the URLs of the members that have called lately.

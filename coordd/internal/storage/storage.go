@@ -57,8 +57,8 @@ type Config struct {
 	RetentionSeconds                    uint32   // of a cluster that this machine starts alone; 0: off
 	FoundingRefusal                     error    // if set, Open returns it in place of beginning an empty cluster
 
-	// IsClosed reports whether no port of this machine is open to anyone on the network. It may be nil.
-	IsClosed func(hasUsers bool) bool
+	// OpenURLs returns those of this machine that are open to anyone on the network. It may be nil.
+	OpenURLs func(hasUsers bool) (clients, peers []string)
 
 	TLS       peer.ClientTLS
 	HasSecret bool // so a machine with which TLS fails may be a member with another one

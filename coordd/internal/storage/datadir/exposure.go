@@ -8,7 +8,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/storage/disk"
 )
 
-// Exposure says which ports of a machine other machines could use without a certificate, when those ports were last on the network.
+// Exposure says which ports of a machine other machines could use without a certificate at its last start.
 type Exposure struct {
 	Cluster uint64 `json:"cluster"` // whose data they served. The directory may belong to another one by now
 	Client  bool   `json:"client"`
@@ -22,7 +22,7 @@ func (l Layout) exposure() string { return filepath.Join(l.Member(), "exposure")
 func (l Layout) Exposure(files disk.FS, cluster uint64) (e Exposure, isKnown bool) {
 	err := disk.ReadFile(files, l.exposure(), func(r *io.SectionReader) error { return json.NewDecoder(r).Decode(&e) })
 	if err != nil || e.Cluster != cluster {
-		return Exposure{Cluster: cluster}, false
+		return Exposure{}, false
 	}
 	return e, true
 }
