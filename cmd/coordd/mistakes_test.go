@@ -63,6 +63,7 @@ func dataIn(dir string) map[string]string    { return map[string]string{dir + "/
 func TestMistakesStopOnlyAMemberWithoutData(t *testing.T) {
 	for want, s := range map[string]start{
 		"coordd.env:2: COORDD_JION is not a setting, and the nearest one is COORDD_JOIN:": {files: envFile("# all\nCOORDD_JION=a,b,c")},
+		"coordd.env:1: systemd takes the comment for a part of COORDD_NAME":               {files: envFile(`COORDD_NAME="a" # the first`)},
 		"COORD_JOIN is not a setting, and the nearest one is COORDD_JOIN:":                {files: envFile("COORD_JOIN=a,b,c")},
 		"CORDD_JOIN is not a setting, and the nearest one is COORDD_JOIN:":                {files: envFile("CORDD_JOIN=a,b,c")},
 		"ETCD_JION is not a setting, and the nearest one is ETCD_JOIN:":                   {files: envFile("ETCD_JION=a,b,c")},
@@ -152,6 +153,7 @@ func TestHealthySettingsAreNoMistakes(t *testing.T) {
 		"etcd's flags":              {files: envFile("COORDD_EXPERIMENTAL_CORRUPT_CHECK_TIME=1m\nCOORDD_SNAPSHOT_COUNT=1\nETCD_UNSUPPORTED_ARCH=arm")},
 		"etcd's variables":          {files: envFile("ETCD_NAME=a\nETCD_LOG_OUTPUT=stderr\nETCD_CA_FILE=\nETCD_EXPERIMENTAL_CORRUPT_CHECK_TIME=1m\nETCDCTL_API=3")},
 		"those of etcd's wrappers":  {files: envFile("DAEMON_ARGS=\nETCD_OPTS=\nETCD_USER=etcd\nETCD_HOME=/a\nETCD_SSL_DIR=/a\nETCD_PORT=1")},
+		"a # that is no comment":    {files: envFile("COORDD_NAME=a#1\nCOORDD_ZONE='a #1'\nOWN=a # b"), environ: "COORDD_NAME=a#1"},
 		"a Service of Kubernetes":   {environ: "COORDD_SERVICE_HOST=10.0.0.1 COORDD_PORT=tcp://10.0.0.1:2379 COORDD_PORT_2379_TCP_PROTO=tcp"},
 		"a child of coordctl run":   {environ: "COORDD_TOKEN=1.2 COORDD_LOCK=a LOCKSMITH_HOOK=after"},
 		"a drop-in's variables":     {environ: "BACKUP_DIR=/srv COORDD_OPTS=--zone=a"},

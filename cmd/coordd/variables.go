@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -31,22 +32,43 @@ func newCheckVariablesCommand() *cobra.Command {
 	}
 }
 
-// newCheckBackupCommand returns the hidden command that refuses misspelled settings of coordd-backup.service, in its file and
-// among further names. The package and the playbook run it too, so that they do not stop a backup that could not start again.
+// newCheckBackupCommand returns the hidden command that refuses misspelled settings of coordd-backup.service: in its file, in its
+// environment, and among further names. The package and the playbook run it too, so that they do not stop a backup that could
+// not start again.
 func newCheckBackupCommand() *cobra.Command {
-	return &cobra.Command{
+	var pid int
+	cmd := &cobra.Command{
 		Use:    "__check-backup FILE [NAME...]",
 		Hidden: true,
 		Args:   cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			settings := slices.DeleteFunc(variables.Listed(""), func(name string) bool { return !isBackupVariable(name) })
-			errs := []error{variables.CheckFile(args[0], settings), config.CheckFileName(args[0], os.Environ(), "coordd-backup")}
-			for _, name := range args[1:] {
-				errs = append(errs, variables.CheckName(name, settings))
+			environ := os.Environ()
+			if pid != 0 {
+				text, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
+				if err != nil {
+					return err
+				}
+				environ = strings.Split(string(text), "\x00")
 			}
-			return errors.Join(errs...)
+			return checkBackup(args[0], environ, args[1:])
 		},
 	}
+	cmd.Flags().IntVar(&pid, "pid", 0, "process of the running backup, whose environment shows the drop-ins")
+	return cmd
+}
+
+func checkBackup(path string, environ, names []string) error {
+	settings := slices.DeleteFunc(variables.Listed(""), func(name string) bool { return !isBackupVariable(name) })
+	unknown := variables.CheckFile(path, settings)
+	if unknown == nil { // the environment repeats the mistakes of the file
+		unknown = variables.CheckEnvironment(environ, settings)
+	}
+
+	errs := []error{unknown, config.CheckFileName(path, environ, "coordd-backup")}
+	for _, name := range names {
+		errs = append(errs, variables.CheckName(name, settings))
+	}
+	return errors.Join(errs...)
 }
 
 // memberVariables returns the variables of the flags that a member's help shows.

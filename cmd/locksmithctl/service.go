@@ -109,6 +109,10 @@ func (s *session) checkHolderNames(unit string, environ []string) error {
 		unknown = variables.CheckEnvironment(environ, settings)
 	}
 
+	if slices.Contains(environ, variablePrefix+"NAME=") { // as from a template with an unset variable
+		unknown = errors.Join(unknown, errors.New(variablePrefix+"NAME is empty: give the name that the other machines have, or remove the setting"))
+	}
+
 	name := elected.DefaultName(unit)
 	misnamed := config.CheckFileName(path, environ, "lock-leader@"+name, "lock-timer@"+name)
 	if err := errors.Join(unknown, misnamed); err != nil {

@@ -57,6 +57,10 @@ func TestUnitsRefuseSettingsWithoutEffect(t *testing.T) {
 	for _, holder := range []string{"lock-leader@", "lock-timer@"} {
 		write("/etc/locksmith/services/a.env", "LOCKSMITHCTL_NAEM=other")
 		refuses(holder+"a", "a.env:1: LOCKSMITHCTL_NAEM is not a setting, and the nearest one is LOCKSMITHCTL_NAME")
+		write("/etc/locksmith/services/a.env", "LOCKSMITHCTL_NAME=blue # our side")
+		refuses(holder+"a", "a.env:1: systemd takes the comment for a part of LOCKSMITHCTL_NAME")
+		write("/etc/locksmith/services/a.env", "LOCKSMITHCTL_NAME=")
+		refuses(holder+"a", "LOCKSMITHCTL_NAME is empty")
 		write("/etc/locksmith/services/b.service.env", "LOCKSMITHCTL_NAME=other")
 		refuses(holder+"b", "b.service.env is not read: move its settings to b.env")
 		write("/etc/locksmith/services/lock-leader@c.conf", "LOCKSMITHCTL_NAME=other")

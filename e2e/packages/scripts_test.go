@@ -41,12 +41,14 @@ func TestUpgradeKeepsABackupWithAMisspelledSetting(t *testing.T) {
 	testenv.NeedProgram(t, "unshare")
 	fakes := t.TempDir()
 	testenv.Must(t, os.Symlink(testenv.Program(t, "coordd"), filepath.Join(fakes, "coordd")))
-	for name, script := range map[string]string{"systemctl": `echo systemctl "$@"`, "systemd-sysusers": "", "systemd-tmpfiles": ""} {
+	const systemctl = `if [ "$1" = show ]; then echo "$RUNNING"; else echo systemctl "$@"; fi`
+	for name, script := range map[string]string{"systemctl": systemctl, "systemd-sysusers": "", "systemd-tmpfiles": ""} {
 		testenv.Must(t, os.WriteFile(filepath.Join(fakes, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755))
 	}
 
+	// The shell stands for the running backup.
 	const run = `mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /etc; mkdir -p /run/systemd/system /etc/coordd
-		echo "$1" >/etc/coordd/backup.env; PATH=$0 /bin/sh deploy/packages/coordd.postinst configure 1.0 2>&1`
+		export RUNNING=$$; unset BACKUP_KEPP; echo "$1" >/etc/coordd/backup.env; PATH=$0 /bin/sh deploy/packages/coordd.postinst configure 1.0 2>&1`
 	for setting, restarts := range map[string]bool{"BACKUP_KEEP=90d": true, "BACKUP_KEPP=90d": false} {
 		out := harness.RunInRoot(t, "unshare", "--mount", "sh", "-ec", run, fakes, setting)
 		if strings.Contains(out, "systemctl try-restart coordd-backup") != restarts {
@@ -55,6 +57,11 @@ func TestUpgradeKeepsABackupWithAMisspelledSetting(t *testing.T) {
 		if strings.Contains(out, "backup.env:1: BACKUP_KEPP is not a setting") == restarts {
 			t.Errorf("%s: the script prints %q, want the mistake: %t", setting, out, !restarts)
 		}
+	}
+
+	out := harness.RunInRoot(t, "env", "BACKUP_KEPP=90d", "unshare", "--mount", "sh", "-ec", run, fakes, "")
+	if strings.Contains(out, "try-restart") || !strings.Contains(out, "BACKUP_KEPP is not a setting") {
+		t.Errorf("beside a backup with a mistake in a drop-in, the script prints %q", out)
 	}
 }
 

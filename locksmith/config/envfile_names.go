@@ -11,9 +11,13 @@ import (
 type Assignment struct {
 	Name, Value string
 	Place       string // the file and the line
+	HasComment  bool   // a # follows the value on its line. systemd takes the comment for a part of the value
 }
 
-var variableName = lazyRegexp(`^[\w-]+$`)
+var (
+	variableName    = lazyRegexp(`^[\w-]+$`)
+	trailingComment = lazyRegexp(`^[^=]*=[ \t]*("[^"]*"|'[^']*'|[^"']*)[ \t]+#`)
+)
 
 // Assignments returns the lines of a unit's EnvironmentFile= that are meant to set a variable, also those with "export".
 // A file that is missing or cannot be read has none.
@@ -21,7 +25,7 @@ func Assignments(path string) (all []Assignment) {
 	text, _ := readEnvFile(path) // CheckUnitVariables reports a wrong encoding
 	for _, s := range parseEnvFile(text) {
 		if s.assigns && variableName().MatchString(s.name) {
-			all = append(all, Assignment{Name: s.name, Value: s.value, Place: at(path, s.line)})
+			all = append(all, Assignment{Name: s.name, Value: s.value, Place: at(path, s.line), HasComment: trailingComment().MatchString(s.text)})
 		}
 	}
 	return all

@@ -23,12 +23,15 @@ func Of(flags *pflag.FlagSet, prefix string) (names []string) {
 	return names
 }
 
-// CheckFile applies [CheckName] to the EnvironmentFile= of a unit.
+// CheckFile applies [CheckName] to the EnvironmentFile= of a unit. It also refuses a comment after the value of a setting.
 func CheckFile(path string, settings []string) error {
 	var errs []error
 	for _, a := range config.Assignments(path) {
 		if err := CheckName(a.Name, settings); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", a.Place, err))
+		}
+		if a.HasComment && slices.Contains(settings, a.Name) {
+			errs = append(errs, fmt.Errorf("%s: systemd takes the comment for a part of %s: move it to a line of its own, or quote a value with a #", a.Place, a.Name))
 		}
 	}
 	return errors.Join(errs...)
