@@ -54,6 +54,8 @@ var changes = map[string]change{
 
 	"A pause, a hold or a blackout does not end by accident": {test: "TestRoutesKeepTheStopsOfAColleague"},
 	"A job does not run again in another time zone":          {test: "TestJobOnHostsInSeveralZones"},
+
+	"Services are checked after every boot": {test: "TestRebootByHandThatLosesADaemonKeepsASlot"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.

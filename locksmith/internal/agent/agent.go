@@ -127,7 +127,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		a.reportToCommand()
 	}()
 	if a.state.isWithoutSlot() {
-		a.bootCheck.End()
+		a.bootCheck.Refresh(ctx, now, !a.journal.IsUnhealthy() && a.foreign == "")
 		a.poll(ctx, now)
 	}
 	if a.state != Starting && !a.state.isGoingDown() {
@@ -212,7 +212,7 @@ func (a *Agent) stepOfState(ctx context.Context, now time.Time) (idle time.Durat
 // stepTimeout returns how long the step of the current state, with the report of the status
 // after it, may take. A watchdog treats a longer step as a hang.
 func (a *Agent) stepTimeout() time.Duration {
-	const checks, exchanges = 4, 30 // per step, at most: see reconcile and wait
+	const checks, exchanges = 5, 30 // per step, at most: see reconcile, wait and the list of daemons
 	d := checks*setup.CheckTimeout + exchanges*setup.StoreTimeout
 	if a.participant.Follows() { // the same again: see [participant.Participant.Step]
 		d *= 2

@@ -385,8 +385,6 @@ func TestDaemonThatFailsAtNoonBlocksNobody(t *testing.T) {
 
 		daemon.Fail()
 		w.returnsToService()
-		w.bootsWith(daemon.Fail) // a crash has no list
-		w.returnsToService()
 	})
 }
 
@@ -397,7 +395,8 @@ func TestListOfARebootThatWasGivenUpIsNotUsed(t *testing.T) {
 		w.machine.wanted = nil
 		w.returnsToService()
 
-		w.now = w.now.Add(30 * 24 * time.Hour)
+		daemon.Stop()
+		w.later(30 * 24 * time.Hour)
 		w.bootsWith(daemon.Stop)
 		w.returnsToService()
 	})

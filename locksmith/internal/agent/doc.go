@@ -56,7 +56,7 @@
 //   - It does not drain or reboot a machine without end: see [trigger.Requests.Refusal].
 //   - The agent releases a slot only if the drain has not begun, or if the machine has passed its
 //     checks since: see package pipeline.
-//   - Those checks include the daemons that ran before the drain: see package bootcheck.
+//   - Those checks include the daemons that ran before the drain, and follow every boot: see package bootcheck.
 //   - While the machine may still go down, it keeps the slot.
 //   - The agent does not release a slot that somebody else took for this machine, unless
 //     the record says that the machine reboots.

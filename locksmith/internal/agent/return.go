@@ -78,6 +78,9 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		a.journal.Failed = a.BootID
 		a.journal.Save()
 	}
+	if a.state == Failed && a.bootCheck.LacksSlot() { // another program had it, and its unlock accepts no failure
+		a.Warn("cannot take a slot for this failed machine", a.takeFailedSlot(ctx, now, a.why.String()))
+	}
 	err := a.record(ctx, slots.Verifying, "")
 	if errors.Is(err, slots.ErrPhase) { // the store had no space for Back
 		err = a.record(ctx, slots.Back, "")
@@ -118,6 +121,9 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, nil
 	case result.State == health.Overdue && a.state == Verifying:
 		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
+	}
+	if a.bootCheck.LacksSlot() && result.Why.NamesFailedUnit() { // so it counts as down before its deadline
+		a.journal.SetUnhealthy(result.Why)
 	}
 	why := append(reason.List{result.Why}, repairWaits...)
 	if a.state == Failed && a.awaitsUndrain() && result.Why.Code == reason.Unhealthy {
@@ -217,7 +223,12 @@ func (a *Agent) recordFailure(ctx context.Context, now time.Time, why string) er
 
 // isFailureAccepted reports whether the return has failed, and the machine has no slot since: an operator has
 // released it, or there is no group.
-func (a *Agent) isFailureAccepted() bool { return a.slot() == nil && a.journal.Failed == a.BootID }
+func (a *Agent) isFailureAccepted() bool {
+	if a.bootCheck.LacksSlot() {
+		return false
+	}
+	return a.slot() == nil && a.journal.Failed == a.BootID
+}
 
 // takeFailedSlot makes the failure of a machine without a slot count like any other.
 func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) error {
@@ -269,6 +280,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	}
 	a.requests.Wanted = ""
 	a.pipeline.Reset()
+	a.bootCheck.End()
 	a.journal.SetOutage(journal.Outage{})
 	a.updater.Finish(ctx, now)
 	a.unsilence(ctx, true)

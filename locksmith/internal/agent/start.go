@@ -40,6 +40,7 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	if a.StateDir == "" && !a.journal.IsDrained() {
 		a.journal.SetDrained(journal.UnknownBoot)
 	}
+	a.bootCheck.Adopt()
 	a.beginVerifying(checkCtx, Verifying, now, "without a slot there is no record of the last reboot")
 	return nil
 }
@@ -56,6 +57,9 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 	if a.updater.Phase() == journal.UpdateRuns || (do == resume && slot.Record.Phase == slots.Updating) {
 		a.resumeUpdate(now, slot)
 		return nil
+	}
+	if slot == nil && a.bootCheck.IsUnchecked() { // whatever the policy, and also under the slot of another program
+		a.noteReboot()
 	}
 	if slot == nil && do != leaveAlone {
 		if err := a.noteBootWithoutSlot(ctx, now); err != nil {
@@ -96,8 +100,8 @@ const bootedAlone = "the machine has booted without the agent"
 // later stages must not follow a broken canary. Where missing machines count as down, so does this one until it is healthy:
 // it takes a slot.
 func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) error {
-	before := a.journal.BootBefore(a.BootID)
-	if !a.journal.IsFirst || before == "" {
+	isNewBoot := a.journal.IsFirst || a.bootCheck.IsUnchecked() // the first agent of a boot may have ended without the store's answer
+	if !isNewBoot || a.journal.BootBefore(a.BootID) == "" {
 		return nil
 	}
 	err := a.InStore(ctx, func(ctx context.Context) error {
@@ -105,15 +109,20 @@ func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) error {
 		if err != nil || terms.Policy.SoakSeconds == 0 && !terms.Policy.CountsMissing() {
 			return err
 		}
-		if !a.journal.Upgrade.IsDone(a.BootID) {
-			a.journal.SetUpgrade(journal.Upgrade{BootID: before})
-		}
+		a.noteReboot()
 		if terms.Policy.CountsMissing() {
 			return a.recordDown(ctx, a.recordWithoutSlot("a boot without a slot"), now)
 		}
 		return nil
 	})
 	return a.unlessFull(err)
+}
+
+// noteReboot makes the boot count as a reboot that has yet to be verified, although nothing has requested it.
+func (a *Agent) noteReboot() {
+	if !a.journal.Upgrade.IsDone(a.BootID) {
+		a.journal.SetUpgrade(journal.Upgrade{BootID: a.journal.BootBefore(a.BootID)})
+	}
 }
 
 // recordWithoutSlot returns the record of a slot that the machine takes because it is down already.
@@ -131,7 +140,9 @@ func (a *Agent) recordDown(ctx context.Context, r slots.Record, now time.Time) e
 	}
 	if do, _ := a.compare(&a.slot().Record); do != verifyAndRelease {
 		a.pipeline.Drop()
+		return nil
 	}
+	a.bootCheck.Inherit(0)
 	return nil
 }
 

@@ -2,12 +2,13 @@
 // package says when they apply. Unlike an update, it starts nothing: it is the boot that must start them.
 //
 //	Record ──► handover ──► Keep ──► drain ──► reboot ──► undrain ──► Check, again and again ──► End
+//	Refresh ──► a crash, or a reboot by hand ──► Adopt ──► Check, again and again ──► End
 //
 // A drain that is undone without a reboot is checked too, because its hooks may have stopped a daemon that only a boot starts.
 //
 // The list belongs to one slot, which it names by the fence. So the list outlasts further reboots, and ends with that slot, however
 // the slot ends and whether or not an agent runs then. Only a list that has yet to be checked passes on: see [Daemons.Adopt].
-// The list of a machine that has no group lasts until [Daemons.End].
+// A list that has never had a slot lasts until [Daemons.End].
 package bootcheck
 
 import (
@@ -38,7 +39,8 @@ type Daemons struct {
 	Journal *journal.Journal
 	Slot    func() *slots.Slot // that the machine has now, or nil
 
-	checkedAt time.Time
+	checkedAt                   time.Time
+	inServiceSince, refreshedAt time.Time // see Refresh; zero after End
 }
 
 // Record lists the daemons of a machine that is about to be drained. It does so before an update too, because the rollout may end
@@ -86,28 +88,53 @@ func (d *Daemons) Keep(ctx context.Context, list journal.RebootList, recordedAt 
 	return err
 }
 
-// Inherit gives the list of a slot that a restore of the store has lost to the slot that replaces it.
+// Inherit gives the machine's new slot the list of the one that a restore of the store has lost, or with 0 a list that had none.
 func (d *Daemons) Inherit(lostFence int64) {
-	if list := d.Journal.RebootList; list.Exists() && list.Fence == lostFence {
-		list.Fence = d.fence()
-		d.Warn("cannot save the list of services that ran before the reboot", d.Journal.SetRebootList(list))
-	}
-}
-
-// Adopt gives a list from the last boot to the slot with which the machine begins this one. If the first slot has ended while the
-// machine was down, as by release-after, then nobody has seen or accepted what the reboot has broken.
-func (d *Daemons) Adopt() {
 	list := &d.Journal.RebootList
-	if !list.Exists() || list.BootID != d.Journal.BootBefore(d.BootID) {
+	if !list.Exists() || list.InService {
 		return
 	}
-	if d.Slot() != nil && !d.hasList() {
-		d.Inherit(list.Fence)
+	if list.Fence == lostFence {
+		d.takeOver()
 	}
 }
 
-// End drops the list. It is for a machine that is in service, or that has failed and has no slot.
-func (d *Daemons) End() { d.Journal.RemoveRebootList() }
+// Adopt makes an unchecked list that of this boot, and of the slot with which the machine begins it, if any.
+func (d *Daemons) Adopt() {
+	if d.IsUnchecked() && !d.hasList() {
+		d.takeOver()
+	}
+}
+
+func (d *Daemons) takeOver() {
+	list := d.Journal.RebootList
+	list.Fence, list.InService = d.fence(), false
+	d.Warn("cannot save the list of services that ran before the reboot", d.Journal.SetRebootList(list))
+}
+
+// IsUnchecked reports whether there is a list from an earlier boot, and nobody has seen or accepted what the reboot has broken.
+// It is for the start of the agent.
+func (d *Daemons) IsUnchecked() bool {
+	list := &d.Journal.RebootList
+	switch {
+	case !list.Exists(), list.BootID == d.BootID:
+		return false
+	case list.Fence == 0: // there was no slot to unlock
+		return true
+	case list.BootID != d.Journal.BootBefore(d.BootID): // a boot in between has checked it
+		return false
+	}
+	return d.Journal.IsFirst || d.Slot() != nil // its slot may have ended while the machine was down, as by release-after
+}
+
+// LacksSlot reports whether the machine must pass a list, and has had no slot for it that an operator could unlock.
+func (d *Daemons) LacksSlot() bool { return d.Group != nil && d.Slot() == nil && d.isDue() }
+
+// End drops the list. It is for a machine that is in service, or whose failure is accepted.
+func (d *Daemons) End() {
+	d.Journal.RemoveRebootList()
+	d.inServiceSince, d.refreshedAt = time.Time{}, time.Time{}
+}
 
 // AwaitsUndrain reports whether [Daemons.Check] waits for the undrain. The checks must then run again after it.
 func (d *Daemons) AwaitsUndrain() bool { return d.isDue() && d.Journal.HooksMayStopDaemons() }
@@ -181,13 +208,13 @@ func (d *Daemons) event() string {
 // isDue reports whether the machine must pass the list.
 func (d *Daemons) isDue() bool { return d.hasList() && !d.isUpdating() }
 
-// hasList reports whether there is a list whose slot has not ended.
+// hasList reports whether there is a list that counts in this boot, and whose slot has not ended.
 func (d *Daemons) hasList() bool {
 	list := &d.Journal.RebootList
-	if !list.Exists() {
+	if !list.Exists() || list.InService {
 		return false
 	}
-	return d.Group == nil || (d.Slot() != nil && d.Slot().Fence() == list.Fence)
+	return d.Group == nil || list.Fence == d.fence()
 }
 
 // isUpdating reports whether an update has begun and not passed its checks. Then only the list of the update counts, because

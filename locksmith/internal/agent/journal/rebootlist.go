@@ -17,6 +17,8 @@ type RebootList struct {
 	BootID  string       `json:"boot_id"` // in which it was recorded
 	Fence   int64        `json:"fence"`   // of the slot that it belongs to; 0: the machine reboots without one
 	Daemons daemons.List `json:"daemons"`
+	// InService says that no reboot was planned. Such a list counts only after the next boot.
+	InService bool `json:"in_service,omitempty"`
 }
 
 // Exists reports whether l is a list, which may be empty.

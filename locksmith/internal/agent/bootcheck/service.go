@@ -1,0 +1,65 @@
+package bootcheck
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
+)
+
+// Nothing announces a crash or a reboot by hand. So a machine in service always has a list, which the next boot must pass.
+
+// Limits of the time between two lists of a machine in service. It starts short, because daemons are added and settle soon after
+// a boot or the agent's installation.
+const (
+	minRefresh = time.Minute
+	maxRefresh = time.Hour
+)
+
+// Refresh is the step of a machine in service. It ends the list of the last slot, and records what runs now. Later it replaces
+// that list only while the machine isSteady, because an unhealthy machine, or one under maintenance, may lack daemons.
+func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
+	if list := &d.Journal.RebootList; list.Exists() && !list.InService {
+		d.End()
+	}
+	if d.StateDir == "" {
+		return
+	}
+	if d.Journal.RebootList.Exists() && !isSteady {
+		return
+	}
+
+	if d.inServiceSince.IsZero() {
+		d.inServiceSince = now
+	}
+	interval := min(max(d.refreshedAt.Sub(d.inServiceSince), minRefresh), maxRefresh)
+	if now.Sub(d.refreshedAt).Abs() < interval {
+		return
+	}
+	d.refreshedAt = now
+
+	err := d.recordInService(ctx, now)
+	if systemd.IsInaccessible(err) || errors.Is(err, fs.ErrNotExist) { // Record and Keep warn of these before a reboot
+		return
+	}
+	d.Warn("cannot record the running services for the check after the next boot", err)
+}
+
+func (d *Daemons) recordInService(ctx context.Context, now time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	list, err := d.Journal.DaemonHost().Record(ctx, nil, now)
+	if err != nil {
+		return err
+	}
+
+	// A shutdown may have stopped some daemons already.
+	isGoingDown, err := d.Machine.GoingDown(ctx)
+	if err != nil || isGoingDown {
+		return err
+	}
+	return d.Journal.SetRebootList(journal.RebootList{BootID: d.BootID, InService: true, Daemons: list})
+}

@@ -1,0 +1,146 @@
+package agent
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// inService runs a test with an idle machine that has run web for an hour.
+func inService(t *testing.T, test func(w *world, daemon *systemdtest.Unit)) {
+	beforeReboot(t, func(w *world, daemon *systemdtest.Unit) {
+		w.later(time.Hour)
+		test(w, daemon)
+	})
+}
+
+func TestRebootByHandThatLosesADaemonKeepsASlot(t *testing.T) {
+	for name, boot := range map[string]func(*world, *systemdtest.Unit){
+		"one boot": func(w *world, daemon *systemdtest.Unit) { w.bootsWith(daemon.Fail) },
+		"two boots": func(w *world, daemon *systemdtest.Unit) {
+			w.bootsWith(daemon.Fail)
+			w.bootsWith(daemon.Fail)
+		},
+		"the first agent ends before it reaches the store": func(w *world, daemon *systemdtest.Unit) {
+			daemon.Fail()
+			w.boot()
+			w.agent.BootID = w.machine.bootID()
+			w.agent.journal.Load()
+			w.restart()
+			w.settle()
+		},
+		"soon after the agent's own reboot": func(w *world, daemon *systemdtest.Unit) {
+			w.rebootsWith(func() { daemon.Run(w.now) })
+			w.returnsToService()
+			w.bootsWith(daemon.Fail)
+		},
+		"the shutdown had stopped it when the list was due": func(w *world, daemon *systemdtest.Unit) {
+			w.machine.down = true
+			daemon.Stop()
+			w.later(time.Hour)
+			w.machine.down = false
+			w.bootsWith(daemon.Fail)
+		},
+		"the machine was unhealthy since it stopped": func(w *world, daemon *systemdtest.Unit) {
+			w.machine.sick = "the port is closed"
+			w.later(time.Minute)
+			daemon.Stop()
+			w.later(2 * time.Hour)
+			w.machine.sick = ""
+			w.bootsWith(daemon.Fail)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inService(t, func(w *world, daemon *systemdtest.Unit) {
+				boot(w, daemon)
+				w.keepsSlotFor(webIsDown)
+				w.started()
+
+				daemon.Run(w.now)
+				w.returnsToService()
+			})
+		})
+	}
+}
+
+func TestDaemonThatWasDownAnHourBeforeACrashBlocksNobody(t *testing.T) {
+	inService(t, func(w *world, daemon *systemdtest.Unit) {
+		w.later(24 * time.Hour)
+		daemon.Fail()
+		w.later(time.Hour)
+		w.bootsWith(daemon.Fail)
+		w.returnsToService()
+	})
+}
+
+func TestUnlockAcceptsOnlyWhatIsDownThen(t *testing.T) {
+	inService(t, func(w *world, daemon *systemdtest.Unit) {
+		other := w.systemd().Add("mail.service").Enable()
+		w.bootsWith(daemon.Fail)
+		w.keepsSlotFor(webIsDown)
+		w.unlock()
+		w.returnsToService()
+
+		w.bootsWith(daemon.Fail)
+		w.returnsToService()
+		w.bootsWith(other.Fail)
+		w.keepsSlotFor("mail.service has failed since the reboot")
+	})
+}
+
+func TestRebootByHandIsJudgedIfMissingMachinesDoNotCount(t *testing.T) {
+	inService(t, func(w *world, daemon *systemdtest.Unit) {
+		w.setPolicy(func(p *slots.Policy) { p.IgnoreMissing = true })
+		w.bootsWith(daemon.Fail)
+		w.phases()
+
+		w.later(2 * w.health.Deadline)
+		w.keepsSlotFor(webIsDown)
+		w.unlock()
+		w.returnsToService()
+	})
+}
+
+// A script runs 'locksmithctl lock', reboots, and unlocks without a look at the services.
+func TestRebootUnderTheSlotOfAnotherProgramIsJudged(t *testing.T) {
+	for name, untilUnlock := range map[string]time.Duration{"a quick unlock": time.Minute, "a late unlock": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			inService(t, func(w *world, daemon *systemdtest.Unit) {
+				slot := w.take("m1", "locksmithctl lock")
+				w.later(time.Minute)
+				daemon.Stop()
+				w.later(2 * time.Hour)
+				w.bootsWith(daemon.Fail)
+				w.later(untilUnlock)
+				w.later(time.Minute)
+
+				w.release(slot)
+				_, err := w.group.Acquire(w.Context(), slots.Record{ID: "m2", TakenBy: "locksmithctl lock"})
+				if !errors.As(err, new(*slots.RefusedError)) {
+					w.Fatalf("the next machine asks for a slot: %v, want a refusal", err)
+				}
+
+				w.later(2 * w.health.Deadline)
+				w.keepsSlotFor(webIsDown)
+				w.unlock()
+				w.returnsToService()
+			})
+		})
+	}
+}
+
+func TestRebootByHandIsJudgedWithoutAGroup(t *testing.T) {
+	beforeReboot(t, func(w *world, daemon *systemdtest.Unit) {
+		w.group, w.rollouts = nil, nil
+		w.restart()
+		w.returnsToService()
+
+		w.bootsWith(daemon.Fail)
+		w.now = w.now.Add(2 * w.health.Deadline)
+		w.steps(Failed)
+		w.why(webIsDown)
+	})
+}
