@@ -24,12 +24,11 @@ import (
 )
 
 const (
-	// patchSettings fill in the hooks of the guide's file, and shorten its times. In a container, needrestart checks no kernel,
-	// and these machines run no sshd.
+	// patchSettings fill in the hooks of the guide's file, and shorten its times. In a container, needrestart checks no kernel.
 	patchSettings = `machine: {stage: %d}
 triggers: {needrestart: false}
 hooks: {before: [[/usr/local/bin/serve]], after: [[/usr/local/bin/serve]]}
-health: {stable_for: 1s, deadline: %s, exec: []}
+health: {stable_for: 1s, deadline: %s}
 notify: {format: json, url: "%s/message"}
 silence: {url: "%s", matchers: ['instance="{hostname}"']}
 poll: 500ms
@@ -55,6 +54,9 @@ if locksmithctl reboot; then exit 1; fi
 [ $(hostname) != b ] || touch /run/reboot-required
 `
 )
+
+// sshCheck finds the guide's check of sshd, which these machines do not run.
+var sshCheck = regexp.MustCompile(`(?m)^ *exec:.*\n.*SSH-.*\n`)
 
 // patchNight is a packaged, protected cluster of web servers with an Alertmanager. Machine a is the canary.
 type patchNight struct {
@@ -131,7 +133,7 @@ func newPatchNight(t *testing.T) *patchNight {
 		createAptRepository(t, m)
 		execute(t, m, "dpkg", "--install", publishDeb(t, m, deb{name: "site", version: "1"}))
 		m.WriteFile("/usr/local/bin/serve", fmt.Sprintf(serveHook, n.alertmanager))
-		m.WriteFile(agentSettings, address(doccode.Find(t, "updates", "store:")))
+		m.WriteFile(agentSettings, sshCheck.ReplaceAllString(address(doccode.Find(t, "updates", "store:")), ""))
 		n.configure(m, min(i, 1), "5m")
 	}
 	n.onAll("chmod +x /usr/local/bin/serve; systemctl enable --now --no-block coordd")

@@ -56,6 +56,8 @@ var changes = map[string]change{
 	"A job does not run again in another time zone":          {test: "TestJobOnHostsInSeveralZones"},
 
 	"Services are checked after every boot": {test: "TestRebootByHandThatLosesADaemonKeepsASlot"},
+
+	"Settings that lose a hook, a check or a blocker are invalid": {test: "TestNoSourceDropsAProtection"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.

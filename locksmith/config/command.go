@@ -41,7 +41,8 @@ func parseCommand(text string) (argv []string, shell *command.ShellError, err er
 	text = strings.TrimSpace(text)
 	isTest := strings.HasPrefix(text, "[ ") && !strings.Contains(text, ", ") // the program [
 	if isTest || !strings.HasPrefix(text, "[") {
-		return strings.Fields(text), command.ShellInLine(text), nil
+		argv = strings.Fields(text)
+		return argv, command.ShellInLine(text), command.CheckScript(argv)
 	}
 	list, err := parseYAML([]byte(text))
 	if err != nil {
@@ -53,7 +54,10 @@ func parseCommand(text string) (argv []string, shell *command.ShellError, err er
 		}
 		argv = append(argv, word.Value)
 	}
-	return argv, command.ShellInArguments(argv), command.Validate(argv)
+	if err := command.Validate(argv); err != nil {
+		return nil, nil, err
+	}
+	return argv, command.ShellInArguments(argv), command.CheckScript(argv)
 }
 
 // dropsCheck reports whether the syntax of a shell makes the program of a setting answer without a part of its check.
@@ -64,6 +68,9 @@ func dropsCheck(name string, shell *command.ShellError) bool {
 func validateProgram(name string, argv []string) error {
 	if shell := command.ShellInArguments(argv); shell != nil && dropsCheck(name, shell) {
 		return shell
+	}
+	if err := command.CheckScript(argv); err != nil {
+		return err
 	}
 	return command.Validate(argv)
 }

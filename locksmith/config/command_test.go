@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -84,5 +85,81 @@ func TestSelectorKeepsItsCommas(t *testing.T) {
 	}
 	if got := c.Config.Kubernetes.BlockingPods; len(got) != 1 || got[0] != selector {
 		t.Errorf("the selectors are %q, want only %q", got, selector)
+	}
+}
+
+// readEverywhere gives a command, as a YAML list, to each place that takes one. It returns the errors by place.
+func readEverywhere(t *testing.T, list string) map[string]error {
+	errs := map[string]error{}
+	_, errs["--check"] = ParseCommand(list)
+	_, _, errs["stored check"] = ParseCheck(list)
+
+	for setting, form := range map[string]string{
+		"blockers.commands": "[%s]", "health.exec": "[%s]", "hooks.before": "[%s]", "hooks.after": "[%s]",
+		"triggers.sentinel_command": "%s", "reboot.command": "%s",
+	} {
+		value := fmt.Sprintf(form, list)
+		file := strings.Replace(setting, ".", ":\n  ", 1) + ": " + value
+		_, errs[setting+" in a file"] = Load(Input{Root: tree(t, map[string]string{etc: file})})
+		_, errs[setting+" in a variable"] = Load(Input{Root: t.TempDir(), Environ: []string{Variable(setting) + "=" + value}})
+		_, errs[setting+" in a flag"] = Load(Input{Root: t.TempDir(), Flags: []Override{{setting, value, "--set"}}})
+	}
+	return errs
+}
+
+func TestCommandRunsAsWrittenOrIsRefused(t *testing.T) {
+	const quote, join = "quote a value that begins with an exclamation mark", "write the whole script as one argument"
+	for list, want := range map[string]string{
+		`[sh, -c, ! test -e /run/backup]`:   quote,
+		`[sh, -c, ! "test -e /run/backup"]`: quote,
+		`[test, ! -e, /run/backup]`:         quote,
+		`[test, !, -e, /run/backup]`:        quote,
+		`[! test, -e, /run/backup]`:         quote,
+
+		`[sh, -c, systemctl, is-active, x]`:                           join,
+		`[/bin/dash, -ec, systemctl, is-active, x]`:                   join,
+		`[bash, --norc, -euo, pipefail, -c, systemctl, is-active, x]`: join,
+		`[bash, -c, -e, --, systemctl, is-active, x]`:                 join,
+		`[/usr/bin/env, -i, A=b, bash, -lc, systemctl, is-active, x]`: join,
+		`[timeout, 5, busybox, sh, -c, systemctl, is-active, x]`:      join,
+
+		`[sh, -c, "! test -e /run/backup"]`:          "",
+		`[sh, -c, test ! -e /run/backup]`:            "",
+		`[test, '!', -e, /run/backup]`:               "",
+		`[sh, -c, "systemctl is-active x", name]`:    "",
+		`[sh, -c, 'systemctl is-active "$1"', -, x]`: "",
+		`[bash, -o, pipefail, -c, "a | b"]`:          "",
+		`[bash, --norc, /check, -c, a, b, c]`:        "",
+		`[grep, -c, a, b, c]`:                        "",
+	} {
+		for place, err := range readEverywhere(t, list) {
+			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s as %s: the error is %v, want %q", list, place, err, want)
+			}
+		}
+	}
+}
+
+func TestSplitScriptInALine(t *testing.T) {
+	const line = "sh -c systemctl is-active x"
+	_, _, ofCheck := ParseCheck(line)
+	_, ofVariable := Load(Input{Root: t.TempDir(), Environ: []string{"LOCKSMITHD_TRIGGERS_SENTINEL_COMMAND=" + line}})
+	for _, err := range []error{ofCheck, ofVariable} {
+		if err == nil || !strings.Contains(err.Error(), "write the whole script as one argument") {
+			t.Errorf("the error is %v, want a refusal", err)
+		}
+	}
+}
+
+func TestExclamationMarkInBlockStyle(t *testing.T) {
+	const start = "# Careful!\r\nblockers:\n  commands:\n    - - sh\n      - -c\n      - "
+	_, err := Load(Input{Root: tree(t, map[string]string{etc: start + "! test -e /run/backup\n"})})
+	if err == nil || !strings.Contains(err.Error(), "locksmithd.yaml:6: tags are not allowed") {
+		t.Errorf("the error is %v, want a refusal of line 6", err)
+	}
+
+	l := load(t, Input{Root: tree(t, map[string]string{etc: start + "|-\n        ! test -e /run/backup\n"})})
+	if got := l.Config.Blockers.Commands[0][2]; got != "! test -e /run/backup" {
+		t.Errorf("the script is %q, want it with its exclamation mark", got)
 	}
 }

@@ -14,8 +14,9 @@
 // As in systemd, an empty file or a link to /dev/null counts as no file, and hides files
 // of the same name in the later directories.
 //
-// Blocks of settings are merged; a list replaces the earlier one, with a warning if that
-// drops an entry. The name of a setting is its path from the top, such as store.ca_file.
+// Blocks of settings are merged; a list replaces the earlier one. If that drops a hook, a
+// health check or a blocker, it is an error; any other dropped entry gets a warning.
+// The name of a setting is its path from the top, such as store.ca_file.
 //
 // A setting that is unknown, appears twice in a file, or has no value or an invalid one is
 // an error, which names the setting and where it was set.

@@ -96,24 +96,41 @@ func parseYAML(data []byte) (*yaml.Node, error) {
 	if err := decoder.Decode(&second); !errors.Is(err, io.EOF) {
 		return nil, errors.New("only one YAML document is allowed")
 	}
+	if err := checkNoTags(data); err != nil {
+		return nil, err
+	}
+
 	top := document.Content[0]
 	if isNull(top) {
 		return nil, nil
 	}
-	return top, checkPlain(top)
+	return top, checkNoAliases(top)
+}
+
+// checkNoTags refuses a valid document that has a tag. The parser leaves no trace of the tag "!", so it would turn the script
+// "! test -e FILE" into its opposite. But YAML allows an @ wherever a ! is only text, and nowhere that a tag can begin.
+// So the document has a tag if it is no longer valid with @ in place of !.
+func checkNoTags(data []byte) error {
+	err := yaml.Unmarshal(bytes.ReplaceAll(data, []byte("!"), []byte("@")), new(yaml.Node))
+	if err == nil {
+		return nil
+	}
+
+	line := 1
+	_, _ = fmt.Sscanf(err.Error(), "yaml: line %d:", &line) // the parser does not name the first line
+
+	// The error quotes nothing, because the value may be a password.
+	return fmt.Errorf("line %d: tags are not allowed: quote a value that begins with an exclamation mark", line)
 }
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
-func checkPlain(n *yaml.Node) error {
-	switch {
-	case n.Kind == yaml.AliasNode || n.Anchor != "":
+func checkNoAliases(n *yaml.Node) error {
+	if n.Kind == yaml.AliasNode || n.Anchor != "" {
 		return fmt.Errorf("line %d: anchors and aliases are not allowed", n.Line)
-	case n.Style&yaml.TaggedStyle != 0:
-		return fmt.Errorf("line %d: tags are not allowed: quote a value that begins with an exclamation mark", n.Line) // it may be a password
 	}
 	for _, inner := range n.Content {
-		if err := checkPlain(inner); err != nil {
+		if err := checkNoAliases(inner); err != nil {
 			return err
 		}
 	}

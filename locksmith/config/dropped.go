@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -68,23 +69,42 @@ func (d *decoder) forgetListsOfImage(layers [][]variable) {
 	}
 }
 
-// warnOfDropped warns of each list that has lost entries to a later source. It quotes no entry: a hook may contain a
-// token, and these warnings go to the store.
-func (d *decoder) warnOfDropped() {
+// protectingSettings matches the settings whose entries are hooks, health checks or blockers.
+var protectingSettings = lazyRegexp(
+	`^hooks\.(before|after)$|^health\.(units|http|tcp|exec)$|^blockers\.(commands|\w+\.(url|only))$|^kubernetes\.blocking_pods$`)
+
+// checkDropped reports each list that has lost entries to a later source. The loss of a hook, a health check or a blocker is an
+// error, and any other a warning. It quotes no entry: a hook may contain a token, and these texts go to the store.
+func (d *decoder) checkDropped() error {
+	var errs []error
 	for _, final := range d.currentLists() {
-		isLost := func(entry string) bool { return !slices.Contains(final.entries, entry) }
-		for _, earlier := range d.written {
-			if earlier.setting != final.setting || !slices.ContainsFunc(earlier.entries, isLost) {
+		blocksOnAllAlerts := strings.HasSuffix(final.setting, ".only") && len(final.entries) == 0
+		losesProtection := protectingSettings().MatchString(final.setting) && !blocksOnAllAlerts
+
+		for _, origin := range d.droppedBy(final) {
+			if losesProtection {
+				errs = append(errs, fmt.Errorf("%s: %s: it would drop what %s sets: write the whole setting in one place, and remove the other",
+					final.origin, final.setting, origin))
 				continue
 			}
-			warning := fmt.Sprintf("%s of %s is dropped, because %s replaces it: write the whole setting in one place",
-				final.setting, earlier.origin, final.origin)
-			if !slices.Contains(d.Dropped, warning) {
-				d.Dropped = append(d.Dropped, warning)
-			}
+			d.Dropped = append(d.Dropped, fmt.Sprintf("%s of %s is dropped, because %s replaces it: write the whole setting in one place",
+				final.setting, origin, final.origin))
 		}
 	}
+
 	d.Warnings = append(d.Warnings, d.Dropped...)
+	return errors.Join(errs...)
+}
+
+// droppedBy returns the origins of the earlier values of a list that have an entry which its final value lacks.
+func (d *decoder) droppedBy(final writtenList) (origins []string) {
+	isLost := func(entry string) bool { return !slices.Contains(final.entries, entry) }
+	for _, earlier := range d.written {
+		if earlier.setting == final.setting && slices.ContainsFunc(earlier.entries, isLost) {
+			origins = append(origins, earlier.origin)
+		}
+	}
+	return slices.Compact(origins) // a list is remembered again after each source
 }
 
 // exclusiveSettings has pairs of sets. Validate refuses a setting of one set together with a setting of the other.

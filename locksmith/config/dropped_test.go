@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -22,6 +23,10 @@ blockers: {prometheus: {url: "http://localhost"}, alertmanager: {url: "http://lo
 		"kubernetes.drain_flags": {"--a", "--b"},
 		"commands.obey":          {"all", "window"},
 		"silence.matchers":       {"a=b", "c=d"},
+	}
+	refused := []string{
+		"hooks.before", "hooks.after", "health.units", "health.http", "health.tcp", "health.exec",
+		"blockers.commands", "blockers.prometheus.only", "blockers.alertmanager.only", "kubernetes.blocking_pods",
 	}
 	names, values := settingsOf(reflect.ValueOf(Config{}), "")
 	for i, name := range names {
@@ -42,7 +47,18 @@ blockers: {prometheus: {url: "http://localhost"}, alertmanager: {url: "http://lo
 			if name == "silence.matchers" {
 				in.Environ = append(in.Environ, "LOCKSMITHD_SILENCE_URL=http://localhost")
 			}
-			return load(t, in).Dropped
+			if !slices.Contains(refused, name) {
+				return load(t, in).Dropped
+			}
+
+			l, err := Load(in)
+			if err != nil {
+				return strings.Split(err.Error(), "\n")
+			}
+			if len(l.Dropped) > 0 {
+				t.Errorf("%s gets only the warnings %q, want an error", name, l.Dropped)
+			}
+			return nil
 		}
 		other := "[" + entries[1] + "]"
 		for source, got := range map[string][]string{
@@ -50,8 +66,12 @@ blockers: {prometheus: {url: "http://localhost"}, alertmanager: {url: "http://lo
 			Variable(name): dropped(Input{Environ: []string{Variable(name) + "=" + other}}, "", ""),
 			"--set":        dropped(Input{Flags: []Override{{name, other, "--set"}}}, "", ""),
 		} {
-			if len(got) != 1 || !strings.Contains(got[0], "1.yaml:1 is dropped") || !strings.Contains(got[0], source+" replaces") {
-				t.Errorf("%s, replaced by %s: %q, want one warning with both places", name, source, got)
+			earlier, later := "1.yaml:1 is dropped", source+" replaces"
+			if slices.Contains(refused, name) {
+				earlier, later = "1.yaml:1 sets", source+": "+name+": it would drop"
+			}
+			if len(got) != 1 || !strings.Contains(got[0], earlier) || !strings.Contains(got[0], later) {
+				t.Errorf("%s, replaced by %s: %q, want one message with both places", name, source, got)
 			}
 		}
 		both := file("[" + entries[1] + ", " + entries[0] + "]")
@@ -85,8 +105,6 @@ func TestFlagWinsOverExclusiveVariables(t *testing.T) {
 func TestDroppedSingleEntries(t *testing.T) {
 	for _, file := range []string{
 		"triggers: {sentinel_file: /%s}",
-		"blockers: {prometheus: {url: 'http://%s'}}",
-		"blockers: {alertmanager: {url: 'http://%s'}}",
 		"notify: {format: json, url: 'http://%s'}",
 		"notify: {format: json, url_file: /%s}",
 		"rollouts: {update: %s.service}",
@@ -108,5 +126,50 @@ func TestPlainEndpointsWinOverVariable(t *testing.T) {
 	})
 	if folder := l.Config.Store.Credentials; folder != "" || len(l.Warnings) != 1 {
 		t.Errorf("the folder is %q with the warnings %q, want none, and one warning", folder, l.Warnings)
+	}
+}
+
+// TestNoSourceDropsAProtection covers the sources and settings that TestDroppedLists does not.
+func TestNoSourceDropsAProtection(t *testing.T) {
+	const (
+		second     = etc + ".d/2.yaml"
+		env        = "etc/locksmith/locksmith.env"
+		drain      = "hooks: {before: [[drain]]}"
+		drainVar   = "LOCKSMITHD_HOOKS_BEFORE=[[drain]]\n"
+		tellVar    = "LOCKSMITHD_HOOKS_BEFORE=[[tell]]\n"
+		prometheus = "blockers: {prometheus: {url: 'http://a', only: Down}}"
+	)
+	for name, c := range map[string]struct {
+		files     map[string]string
+		isRefused bool
+	}{
+		"an empty list":          {map[string]string{etc: drain, second: "hooks: {before: []}"}, true},
+		"a drop-in of a package": {map[string]string{"usr/lib/locksmith/locksmithd.yaml.d/1.yaml": drain, second: "hooks: {before: [[tell]]}"}, true},
+		"the unit's file":        {map[string]string{etc: drain, env: tellVar}, true},
+		"update.conf":            {map[string]string{etc: drain, "etc/flatcar/update.conf": tellVar}, true},
+		"two files of variables": {map[string]string{"etc/flatcar/update.conf": drainVar, env: tellVar}, true},
+		"two lines":              {map[string]string{env: drainVar + tellVar}, true},
+		"another Prometheus":     {map[string]string{etc: prometheus, second: "blockers: {prometheus: {url: 'http://b'}}"}, true},
+		"no Alertmanager":        {map[string]string{etc: "blockers: {alertmanager: {url: 'http://a'}}", second: "blockers: {alertmanager: {url: ''}}"}, true},
+
+		"a line that adds":      {map[string]string{env: drainVar + "LOCKSMITHD_HOOKS_BEFORE=[[tell], [drain]]\n"}, false},
+		"all alerts block":      {map[string]string{etc: prometheus, second: "blockers: {prometheus: {only: ''}}"}, false},
+		"a file that is hidden": {map[string]string{"usr/lib/locksmith/locksmithd.yaml.d/2.yaml": drain, second: "hooks: {before: [[tell]]}"}, false},
+		"a read-only image":     {map[string]string{"usr/share/flatcar/update.conf": drainVar, env: tellVar}, false},
+	} {
+		_, err := Load(Input{Root: tree(t, c.files)})
+		if (err != nil) != c.isRefused || err != nil && !strings.Contains(err.Error(), "it would drop") {
+			t.Errorf("%s: the error is %v, want a refusal: %v", name, err, c.isRefused)
+		}
+	}
+}
+
+func TestSecondFileOfAUnitDropsNoCheck(t *testing.T) {
+	root := tree(t, map[string]string{
+		"etc/locksmith/restart-app.env":         "LOCKSMITHCTL_CHECK=a\n",
+		"etc/locksmith/restart-app.service.env": "LOCKSMITHCTL_CHECK=b\n",
+	})
+	if _, err := ReadRestart(root, "app.service"); err == nil || !strings.Contains(err.Error(), "it would drop") {
+		t.Errorf("the error is %v, want a refusal", err)
 	}
 }

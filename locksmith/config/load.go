@@ -103,8 +103,10 @@ func Load(in Input) (*Loaded, error) {
 	if err := errors.Join(d.errs...); err != nil {
 		return nil, err
 	}
+	if err := d.checkDropped(); err != nil { // only now: a list that could not be read has lost its entries too
+		return nil, err
+	}
 	maps.DeleteFunc(d.Origins, func(name, _ string) bool { return strings.Contains(name, "[") }) // a list is one setting
-	d.warnOfDropped()
 	d.warnOfDoubts()
 	d.warnOfIgnored()
 	d.warnOfSecrets()

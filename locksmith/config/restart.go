@@ -75,7 +75,9 @@ func RestartVariables(root, unit string) (variables, warnings []string, err erro
 
 // ControlVariables returns the variables of locksmithctl in one file of a unit, as NAME=value. A file that cannot be read has none.
 func ControlVariables(path string) (variables []string) {
-	for _, v := range new(decoder).restartFile(path) {
+	found := map[string]variable{}
+	new(decoder).restartFile(path, found)
+	for _, v := range found {
 		variables = append(variables, v.name+"="+v.value)
 	}
 	return variables
@@ -92,10 +94,15 @@ func (d *decoder) restartVariables(root, unit string) []variable {
 		}
 	}
 	dir, short := filepath.Dir(shared), strings.TrimSuffix(unit, ".service")
-	suffixes := slices.DeleteFunc([]string{"", "-" + short, "-" + unitname.Full(unit)}, func(s string) bool { return s == "-"+unit })
-	for _, suffix := range append(suffixes, "-"+unit) {
-		maps.Copy(last, d.restartFile(filepath.Join(dir, "restart"+suffix+".env")))
+	defaults, own := map[string]variable{}, map[string]variable{}
+	d.restartFile(filepath.Join(dir, "restart.env"), defaults)
+	spellings := slices.DeleteFunc([]string{short, unitname.Full(unit)}, func(s string) bool { return s == unit })
+	for _, spelling := range append(spellings, unit) {
+		d.restartFile(filepath.Join(dir, "restart-"+spelling+".env"), own)
 	}
+	maps.Copy(last, defaults)
+	maps.Copy(last, own)
+
 	isFine := func(name string) bool { return isEnvFile(name) || !strings.Contains(name, short) }
 	d.Warnings = append(d.Warnings, setting.Unread(dir, envFiles, isFine, nil)...)
 	return slices.SortedFunc(maps.Values(last), func(a, b variable) int { return strings.Compare(a.name, b.name) })
@@ -125,26 +132,29 @@ func (s statement) controlVariable(path string) variable {
 	return variable{controlPrefix + s.controlKey(), s.value, s.name + " in " + at(path, s.line)}
 }
 
-// restartFile returns the variables of one file by their keys. Once only systemd read these files, which skips what it does not
+// restartFile adds the variables of one file to found, by their keys. Once only systemd read these files, which skips what it does not
 // understand. So a mistake is a warning, unless it drops a check.
-func (d *decoder) restartFile(path string) map[string]variable {
+func (d *decoder) restartFile(path string, found map[string]variable) {
 	text, err := readEnvFile(path)
 	if err != nil {
 		d.errs = append(d.errs, err)
 	}
-	statements, found := parseEnvFile(text), map[string]variable{}
+	statements := parseEnvFile(text)
 	hasCheck := slices.ContainsFunc(statements, func(s statement) bool { return s.controlKey() == "CHECK" && s.value != "" })
 	for _, s := range statements {
 		d.judgeName(at(path, s.line), s, hasCheck)
 		d.judgeValue(at(path, s.line), s)
 		if key := s.controlKey(); key != "" {
-			if before, again := found[key]; again && before.value != s.value {
+			switch before, again := found[key]; {
+			case !again, before.value == s.value:
+			case key == "CHECK" && before.value != "":
+				d.fail(at(path, s.line), `it would drop %s: remove one, or join them as in [/bin/sh, -c, "a && b"]`, before.origin)
+			default:
 				d.warn(at(path, s.line), "it overrides %s", before.origin)
 			}
 			found[key] = s.controlVariable(path)
 		}
 	}
-	return found
 }
 
 // judgeName reports a statement that sets nothing of locksmithctl, but seems meant to. If its file has a check, names without a

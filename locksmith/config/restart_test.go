@@ -60,7 +60,7 @@ func TestRestartWarnsOfMistakesThatKeepTheCheck(t *testing.T) {
 		{"HEALTH_URL=http://a", "", "write LOCKSMITHCTL_CHECK"},
 		{check + "LOCKSMITHCTL_CHECK_TIMEOUT=5s", "probe", "ignores it"},
 		{check + "LOCKSMITHCTL_DEADLINE=5", "probe", "needs a unit"},
-		{check + "LOCKSMITHCTL_CHECK=other", "other", "overrides"},
+		{check + "LOCKSMITHCTL_DEADLINE=1m\nLOCKSMITHCTL_DEADLINE=2m", "probe", "overrides"},
 		{"LOCKSMITHCTL_CHECK=\"probe -q\n", "probe -q", "is not closed"},
 		{`LOCKSMITHCTL_CHECK=probe -A "a"`, `probe -A "a"`, "needs a shell"},
 		{"LOCKSMITHCTL_CHECK=probe >/dev/null 2>&1", "probe >/dev/null 2>&1", "needs a shell"},
@@ -85,6 +85,7 @@ func TestRestartRefusesMistakesThatDropACheck(t *testing.T) {
 		"Environment=LOCKSMITHCTL_CHECK=probe", "declare -x LOCKSMITHCTL_CHECK=probe",
 		"OWNER=\"web\nLOCKSMITHCTL_CHECK=probe", "A=b\\\nLOCKSMITHCTL_CHECK=probe",
 		`LOCKSMITHCTL_CHECK=probe "a" | grep b`, "LOCKSMITHCTL_CHECK=a; b", "L\x00",
+		"LOCKSMITHCTL_CHECK=a\nLOCKSMITHCTL_CHECK=b", "LOCKSMITHCTL_CHECK=a\nLOCKSMITHCTL_CHECK=",
 	} {
 		if got, err := ReadRestart(tree(t, map[string]string{webFile: text}), "web"); err == nil || !strings.Contains(err.Error(), webFile) {
 			t.Errorf("%q: got %+v, %v; want an error that names the file", text, got, err)

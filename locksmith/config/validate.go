@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/fetch"
+	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/window"
 	"github.com/coordd/coordd/locksmith/setting"
@@ -64,6 +65,7 @@ func (r *Reboot) validate(f *setting.Errors) {
 	f.If(r.Method != MethodReboot && r.Method != MethodSoftReboot,
 		"reboot.method", "%q must be reboot or soft-reboot", string(r.Method))
 	f.If(len(r.Command) > 0 && r.Command[0] == "", "reboot.command[0]", "it is empty: name the program")
+	f.Add("reboot.command", command.CheckScript(r.Command))
 	f.If(len(r.Command) > 0 && r.Method == MethodSoftReboot,
 		"reboot.method", "it has no effect with reboot.command: remove one of the two")
 	f.Between("reboot.timeout", r.Timeout, time.Second, time.Hour)

@@ -128,6 +128,10 @@ func (d *decoder) layer(variables []variable) {
 			chosen[setting] = v
 		case before.name != v.name:
 			d.fail(v.origin, "it is %q, but %s is %q: remove one", v.value, before.origin, before.value)
+		case protectingSettings().MatchString(setting): // each line is a source, so that checkDropped compares them
+			d.override(Override{setting, before.value, before.origin})
+			d.rememberLists()
+			chosen[setting] = v
 		default:
 			d.Warnings = append(d.Warnings, v.origin+" overrides "+before.origin)
 			chosen[setting] = v

@@ -70,11 +70,11 @@ here=web-1
 example windows-and-limits 'locksmithd check'
 
 program web-1 selftest true
-text hooks 'hooks:' | sed -n '/^health:/,$p' | grep -v ' tcp:' | settings web-1 50-own
-echo 'health: {http: []}' | settings web-1 60-no-servers
+text hooks 'hooks:' | sed -n '/^health:/,$p' | grep -v ' tcp:\| http:$\|{url:' | settings web-1 50-own
 reload web-1
 example hooks 'locksmithd check'
 here=
+text hooks 'hooks:' | sed -n '/^health:/,$p' | grep -v ' tcp:' | settings web-1 50-own
 echo 'health: {stable_for: 0s, deadline: 1s}' | settings web-1 60-no-servers
 touch $fleet/web-1/run/reboot-required
 reload web-1

@@ -1,7 +1,9 @@
 package command
 
 import (
+	"errors"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -42,4 +44,50 @@ func ShellInLine(line string) *ShellError {
 		}
 	}
 	return nil
+}
+
+// ErrSplitScript says that the words of a shell's script are separate arguments. The shell then runs only the first:
+// [sh, -c, systemctl, is-active, x] lists all units, and always succeeds.
+var ErrSplitScript = errors.New(`a shell runs only the first argument after -c, and this script uses none of the others: ` +
+	`write the whole script as one argument, as in [/bin/sh, -c, "systemctl is-active nginx"]`)
+
+var shells = []string{"sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"}
+
+// CheckScript returns [ErrSplitScript] if a command gives a shell arguments that its script cannot read. The shell may follow
+// another program, such as env or timeout. One argument is allowed: it is the name of the script, for error messages.
+func CheckScript(argv []string) error {
+	for i, word := range argv {
+		if !slices.Contains(shells, filepath.Base(word)) {
+			continue
+		}
+
+		script, arguments := inlineScript(argv[i+1:])
+		if strings.Contains(script, "$") {
+			return nil // what follows is for the script
+		}
+		if len(arguments) > 1 {
+			return ErrSplitScript
+		}
+	}
+	return nil
+}
+
+// inlineScript returns the script that the arguments of a shell give with -c, and what follows it. Without -c, both are empty.
+func inlineScript(args []string) (script string, arguments []string) {
+	isInline := false
+	for i := 0; i < len(args); i++ {
+		switch word := args[i]; {
+		case word == "--rcfile", word == "--init-file":
+			i++ // its value
+		case strings.HasPrefix(word, "--"):
+		case strings.HasPrefix(word, "-"), strings.HasPrefix(word, "+"):
+			isInline = isInline || strings.Contains(word, "c")
+			i += strings.Count(strings.ToLower(word), "o") // -o and -O have a value, such as pipefail
+		case isInline:
+			return word, args[i+1:]
+		default:
+			return "", nil // it runs a file
+		}
+	}
+	return "", nil
 }
