@@ -209,11 +209,28 @@ func TestAptUpgradeUnit(t *testing.T) {
 	execute(t, m, "systemctl", "start", aptUpgrade)
 	u.await("a missing package or a removal: app 5")
 
+	// With each solver, a hold also explains the update that needs the held package.
+	publishDeb(t, m, deb{name: "firmware", version: "2"})
+	publishDeb(t, m, deb{name: "kernel", version: "7", control: "Depends: firmware (>= 2)\n"})
+	u.sh("apt-mark hold firmware")
+	for _, solver := range u.aptSolvers() {
+		m.WriteFile("/etc/apt/apt.conf.d/solver", `APT::Solver "`+solver+`";`+"\n")
+		u.wantList(u.step("install", "", "succeeded").KeptBack, "firmware 2", "kernel 7")
+	}
+
 	m.WriteFile("/etc/apt/sources.list.d/down.list", "deb [trusted=yes] http://127.0.0.1:9/ ./\n")
 	m.WriteFile("/etc/systemd/system/"+aptUpgrade+".d/options.conf", "[Service]\nEnvironment=\"UPGRADE_OPTIONS=-o Acquire::Retries=0\"\n")
 	execute(t, m, "systemctl", "daemon-reload")
 	u.wantFailure("E: Failed to fetch http://127.0.0.1:9/")
 	wantInstalled("app 3 installed, firmware 1 installed, kernel 6 installed,")
+}
+
+// aptSolvers returns the solvers that the machine's apt has.
+func (u upgradeUnit) aptSolvers() []string {
+	if _, err := u.m.Exec(u.Context(), "apt-get", "--simulate", "-o", "APT::Solver=3.0", "install"); err != nil {
+		return []string{"internal"}
+	}
+	return []string{"internal", "3.0"}
 }
 
 // publishRPM builds an empty package on a machine, and adds it to a repository. It returns its file.

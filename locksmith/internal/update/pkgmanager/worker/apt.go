@@ -227,6 +227,7 @@ func (a *apt) planOf(ctx context.Context, verb aptVerb, in index, out string) (p
 func (a *apt) unheldUpgrades(ctx context.Context, verb aptVerb, in index, pins []string) ([]pkg, error) {
 	out, err := a.query(ctx, a.upgradeCommand(verb, in, append(pins,
 		"--simulate", "--ignore-hold", "--allow-change-held-packages",
+		"-o", "APT::Solver=internal", // the solver 3.0 disregards --ignore-hold; every apt knows the old one by this name
 		"-o", "APT::Get::Remove=true", "-o", "APT::Get::Always-Include-Phased-Updates=true",
 		"-o", "APT::Get::Never-Include-Phased-Updates=false")...)...)
 	return findPackages(aptUpgrades, out), err
