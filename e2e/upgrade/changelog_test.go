@@ -57,6 +57,7 @@ var changes = map[string]change{
 
 	"Services are checked after every boot": {test: "TestRebootByHandThatLosesADaemonKeepsASlot"},
 
+	"A reboot waits for the end of the boot":                      {test: "TestRebootWaitsForTheEndOfTheBoot"},
 	"Settings that lose a hook, a check or a blocker are invalid": {test: "TestNoSourceDropsAProtection"},
 }
 

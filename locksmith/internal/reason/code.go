@@ -25,7 +25,7 @@ const (
 const (
 	Inhibitor    Code = "inhibitor"    // a program holds a shutdown lock; the subject is that program
 	Users        Code = "users"        // somebody is logged in
-	Uptime       Code = "uptime"       // the machine has not been up for long enough
+	Uptime       Code = "uptime"       // the machine is still booting, or has not been up for long enough
 	Command      Code = "command"      // a command of the blockers forbids the reboot
 	Prometheus   Code = "prometheus"   // an alert fires in Prometheus
 	Alertmanager Code = "alertmanager" // an alert fires in Alertmanager

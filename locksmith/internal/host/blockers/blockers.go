@@ -1,7 +1,8 @@
 // Package blockers asks what forbids a reboot of this machine now.
 //
-// A blocker is one source of such reasons: logged-in users, logind's inhibitors, a short uptime, a program of the operator, alerts, or
-// pods. One that gives no answer forbids the reboot too. Package rules says which entry points obey which blocker.
+// A blocker is one source of such reasons: logged-in users, logind's inhibitors, a boot that has not ended, a short uptime, a program of
+// the operator, alerts, or pods. One that gives no answer forbids the reboot too. Package rules says which entry points obey
+// which blocker.
 package blockers
 
 import (
@@ -52,6 +53,7 @@ func (b Blockers) Blocks(ctx context.Context, asked []rules.Rule) reason.List {
 	if c.Users.Block && c.Users.Grace == 0 {
 		add(reason.Users, func(ctx context.Context) ([]string, error) { return askUsers(ctx, bus.Person{}) })
 	}
+	add(reason.Uptime, b.askBoot)
 	if c.MinUptime > 0 {
 		add(reason.Uptime, b.askUptime)
 	}
@@ -136,6 +138,29 @@ func askUsers(ctx context.Context, except bus.Person) (why []string, err error) 
 		why = append(why, s.String()+" is logged in")
 	}
 	return why, err
+}
+
+// maxBootWait limits the wait for the end of a boot. Some boots never end, and such a machine needs its reboots too.
+const maxBootWait = 15 * time.Minute
+
+// askBoot blocks while systemd is still starting the machine. A reboot would cut off what runs only once, such as cloud-init.
+func (b Blockers) askBoot(ctx context.Context) ([]string, error) {
+	// No setting turns this blocker off, and the agent also runs without systemd. So only a systemd that hangs blocks by its silence.
+	state, err := systemd.Manager{}.SystemState(ctx)
+	if err != nil {
+		return nil, context.Cause(ctx)
+	}
+	if !state.IsBooting() {
+		return nil, nil
+	}
+
+	uptime, err := boot.Tracker{Settings: b.Settings, StateDir: b.StateDir}.Uptime(ctx)
+	if err != nil || uptime >= maxBootWait {
+		return nil, err
+	}
+
+	why := fmt.Sprintf("the reboot waits up to %v for the boot to end", human.Duration(maxBootWait))
+	return []string{why + boot.AwaitedJobs(ctx)}, nil
 }
 
 // askUptime blocks a machine that was booted a short time ago. The reason does not change

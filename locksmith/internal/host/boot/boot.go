@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
+	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -130,4 +132,17 @@ func SystemdUptime(ctx context.Context) (time.Duration, error) {
 		return 0, errors.New("read the boot time: systemd reports no start time")
 	}
 	return monotonic() - started, nil
+}
+
+// AwaitedJobs returns the end of a message about a boot that has not ended, such as "; systemd is waiting for rc-local.service".
+// It is "" if no job is running.
+func AwaitedJobs(ctx context.Context) string {
+	const maxNamed = 5
+	units, _ := systemd.Manager{}.RunningJobs(ctx) // the message is true without them
+	if len(units) == 0 {
+		return ""
+	}
+
+	slices.Sort(units)
+	return "; systemd is waiting for " + line.Few(units, ", ", maxNamed)
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/fetch"
+	"github.com/coordd/coordd/locksmith/internal/host/boot"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/host/kubernetes"
 	"github.com/coordd/coordd/locksmith/internal/host/probe"
@@ -216,7 +217,7 @@ func checkBootComplete(ctx context.Context) error {
 		return err
 	}
 	if err := inactive(&u); err != nil {
-		return fmt.Errorf("%s %w", name, err)
+		return fmt.Errorf("%s %w%s", name, err, boot.AwaitedJobs(ctx))
 	}
 	return nil
 }
@@ -240,7 +241,7 @@ func (k Checker) checkSystem(ctx context.Context) error {
 	case len(failed) == 0 && hasFailed && state.IsDegraded():
 		return nil
 	case len(failed) == 0:
-		return fmt.Errorf("is %s", state)
+		return fmt.Errorf("is %s%s", state, boot.AwaitedJobs(ctx))
 	}
 	return fmt.Errorf("is %s; failed units: %s", state, line.Few(failed, ", ", maxQuoted))
 }

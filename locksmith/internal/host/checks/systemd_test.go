@@ -34,6 +34,7 @@ type fakeSystemd struct {
 	units  map[string]map[string]any // properties by the unit's name
 	state  any
 	failed []listed
+	jobs   []sddbus.JobStatus
 }
 
 func (f *fakeSystemd) set(change func()) {
@@ -61,6 +62,12 @@ func (f *fakeSystemd) ListUnitsFiltered(states []string) ([]listed, *dbus.Error)
 		return nil, dbus.MakeFailedError(fmt.Errorf("states %q", states))
 	}
 	return f.failed, nil
+}
+
+func (f *fakeSystemd) ListJobs() ([]sddbus.JobStatus, *dbus.Error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.jobs, nil
 }
 
 type fakeProperties struct{ f *fakeSystemd }
@@ -197,6 +204,24 @@ func TestSystemd(t *testing.T) {
 				t.Errorf("the instance is %q, want ab01", r.instances)
 			}
 		})
+	}
+}
+
+func TestBootThatNeverEndsNamesItsJob(t *testing.T) {
+	f := startSystemd(t)
+	f.set(func() {
+		f.state = "starting"
+		f.units["default.target"] = inState("inactive", "dead")
+		f.jobs = []sddbus.JobStatus{
+			{Unit: "multi-user.target", Status: "waiting", JobPath: "/", UnitPath: "/"},
+			{Unit: "rc-local.service", Status: "running", JobPath: "/", UnitPath: "/"},
+		}
+	})
+
+	const job = "; systemd is waiting for rc-local.service"
+	r := check(t, only(func(c *config.Health) { c.BootComplete, c.SystemRunning = true, true }))
+	if want := "boot: default.target is inactive (dead)" + job + "; system: is starting" + job; r.why != want {
+		t.Errorf("the reason is %q, want %q", r.why, want)
 	}
 }
 
