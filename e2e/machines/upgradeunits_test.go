@@ -209,20 +209,23 @@ func TestAptUpgradeUnit(t *testing.T) {
 	execute(t, m, "systemctl", "start", aptUpgrade)
 	u.await("a missing package or a removal: app 5")
 
-	// With each solver, a hold also explains the update that needs the held package.
-	publishDeb(t, m, deb{name: "firmware", version: "2"})
-	publishDeb(t, m, deb{name: "kernel", version: "7", control: "Depends: firmware (>= 2)\n"})
-	u.sh("apt-mark hold firmware")
+	// With each solver, a hold explains the update that needs the held package, but not the one that needs a removal.
+	execute(t, m, "dpkg", "--install", publishDeb(t, m, deb{name: "held", version: "1"}), publishDeb(t, m, deb{name: "meta", version: "1"}))
+	publishDeb(t, m, deb{name: "held", version: "2"})
+	publishDeb(t, m, deb{name: "meta", version: "2", control: "Depends: held (>= 2)\n"})
+	u.sh("apt-mark hold held")
 	for _, solver := range u.aptSolvers() {
 		m.WriteFile("/etc/apt/apt.conf.d/solver", `APT::Solver "`+solver+`";`+"\n")
-		u.wantList(u.step("install", "", "succeeded").KeptBack, "firmware 2", "kernel 7")
+		report := u.step("install", "", "succeeded")
+		u.wantList(report.KeptBack, "held 2", "meta 2")
+		u.wantList(report.Uninstallable, "app 5")
 	}
 
 	m.WriteFile("/etc/apt/sources.list.d/down.list", "deb [trusted=yes] http://127.0.0.1:9/ ./\n")
 	m.WriteFile("/etc/systemd/system/"+aptUpgrade+".d/options.conf", "[Service]\nEnvironment=\"UPGRADE_OPTIONS=-o Acquire::Retries=0\"\n")
 	execute(t, m, "systemctl", "daemon-reload")
 	u.wantFailure("E: Failed to fetch http://127.0.0.1:9/")
-	wantInstalled("app 3 installed, firmware 1 installed, kernel 6 installed,")
+	wantInstalled("app 3 installed, firmware 1 installed, held 1 installed, kernel 6 installed, meta 1 installed,")
 }
 
 // aptSolvers returns the solvers that the machine's apt has.

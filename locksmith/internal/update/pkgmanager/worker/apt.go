@@ -190,9 +190,12 @@ func (a *apt) planOf(ctx context.Context, verb aptVerb, in index, out string) (p
 	p := plan{install: findPackages(aptInstalls, out)}
 	removed := findPackages(aptRemoves, out) // the operator's options can allow that
 
-	// An update is kept back on purpose if apt would install it without holds, pins and phasing.
+	// An update is kept back on purpose if apt would install it without holds, pins and phasing, but not with them.
+	// The plan cannot stand in for the second dry run: another solver may have made it, and left out an update for another reason.
 	unrestricted, err := a.unheldUpgrades(ctx, verb, in, a.withoutPins()) // a failure excuses no update
-	p.keptBack = without(unrestricted, p.install)
+	if restricted, err := a.possibleUpgrades(ctx, verb, in); err == nil {
+		p.keptBack = without(unrestricted, slices.Concat(restricted, p.install))
+	}
 	if err == nil && a.options.security {
 		p.pinned = without(findPackages(aptUpgrades, out), unrestricted)
 
@@ -225,11 +228,15 @@ func (a *apt) planOf(ctx context.Context, verb aptVerb, in index, out string) (p
 
 // unheldUpgrades returns what apt would upgrade without holds and phasing, and with other options for pins.
 func (a *apt) unheldUpgrades(ctx context.Context, verb aptVerb, in index, pins []string) ([]pkg, error) {
-	out, err := a.query(ctx, a.upgradeCommand(verb, in, append(pins,
-		"--simulate", "--ignore-hold", "--allow-change-held-packages",
-		"-o", "APT::Solver=internal", // the solver 3.0 disregards --ignore-hold; every apt knows the old one by this name
-		"-o", "APT::Get::Remove=true", "-o", "APT::Get::Always-Include-Phased-Updates=true",
-		"-o", "APT::Get::Never-Include-Phased-Updates=false")...)...)
+	return a.possibleUpgrades(ctx, verb, in, append(pins, "--ignore-hold", "--allow-change-held-packages",
+		"-o", "APT::Get::Always-Include-Phased-Updates=true", "-o", "APT::Get::Never-Include-Phased-Updates=false")...)
+}
+
+// possibleUpgrades returns what apt would upgrade if it could remove packages. It uses the old solver, which every apt calls
+// internal, because the solver 3.0 disregards --ignore-hold.
+func (a *apt) possibleUpgrades(ctx context.Context, verb aptVerb, in index, args ...string) ([]pkg, error) {
+	args = append(args, "--simulate", "-o", "APT::Get::Remove=true", "-o", "APT::Solver=internal")
+	out, err := a.query(ctx, a.upgradeCommand(verb, in, args...)...)
 	return findPackages(aptUpgrades, out), err
 }
 
