@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 const recordTimeout = time.Minute // of the calls to systemd before the handover, and again of those after it
@@ -29,7 +30,7 @@ func (m *Machine) recordDaemons(ctx context.Context, p *pipeline.Pipeline) (save
 			return
 		}
 		if err == nil {
-			err = m.saveDaemons(ctx, machine, journal.RebootList{BootID: machine.BootID, Fence: p.Slot().Fence(), Daemons: list}, now)
+			err = m.saveDaemons(ctx, machine, p.Slot(), list, now)
 		}
 		if err != nil {
 			m.Warn("cannot record the running services, so check yourself that they are back after the reboot: " + err.Error())
@@ -37,13 +38,14 @@ func (m *Machine) recordDaemons(ctx context.Context, p *pipeline.Pipeline) (save
 	}
 }
 
-func (m *Machine) saveDaemons(ctx context.Context, machine daemons.Machine, list journal.RebootList, recordedAt time.Time) (err error) {
+func (m *Machine) saveDaemons(ctx context.Context, machine daemons.Machine, slot *slots.Slot, list daemons.List, recordedAt time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 
-	list.Daemons, err = machine.NoteHandover(ctx, list.Daemons, recordedAt)
+	list, err := machine.NoteHandover(ctx, list, recordedAt)
 	if err != nil {
 		return err
 	}
-	return journal.LeaveRebootList(m.StateDir, list)
+	left := journal.RebootList{BootID: machine.BootID, Fence: slot.Fence(), Daemons: list}
+	return journal.LeaveRebootList(m.StateDir, left, slot.Record.TakenBy != slots.TakenByAgent)
 }

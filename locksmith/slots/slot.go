@@ -237,20 +237,28 @@ func (g *Group) VerifyWithoutSlot(ctx context.Context, r Record, now time.Time) 
 // empty, and r.Phase may be Updating. Regain returns [ErrNotHeld] if the history knows the grant, because then somebody has ended
 // it, and if the store is full.
 func (s *Slot) Regain(ctx context.Context, r Record, now time.Time) (*Slot, error) {
-	events, err := s.group.History(ctx, keptEvents)
-	_, isDamaged := errors.AsType[*DamagedError](err)
-	isOfGrant := func(e Event) bool { return e.ID == s.Record.ID && cmp.Or(e.Fence, e.Revision) == s.Fence() }
-	if isDamaged || slices.ContainsFunc(events, isOfGrant) {
-		return nil, ErrNotHeld
-	}
+	isKnown, err := s.group.KnowsGrant(ctx, s.Record.ID, s.Fence())
 	if err != nil {
 		return nil, err
+	}
+	if isKnown {
+		return nil, ErrNotHeld
 	}
 	slot, err := s.group.takeBeyondLimits(ctx, r, now)
 	if coordv1.LacksSpace(err) {
 		return nil, ErrNotHeld
 	}
 	return slot, err
+}
+
+// KnowsGrant reports whether the history may have a grant. If the slot is gone and the history lacks it, a restore has lost both.
+func (g *Group) KnowsGrant(ctx context.Context, id string, fence int64) (bool, error) {
+	events, err := g.History(ctx, keptEvents)
+	if _, isDamaged := errors.AsType[*DamagedError](err); isDamaged {
+		return true, nil
+	}
+	isOfGrant := func(e Event) bool { return e.ID == id && cmp.Or(e.Fence, e.Revision) == fence }
+	return slices.ContainsFunc(events, isOfGrant), err
 }
 
 // takeBeyondLimits records a machine that is down already.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/manual"
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -91,6 +92,20 @@ func TestUnlockAcceptsOnlyWhatIsDownThen(t *testing.T) {
 	})
 }
 
+func TestUnlockRecordsWhatRunsBesideAFailingCheck(t *testing.T) {
+	inService(t, func(w *world, daemon *systemdtest.Unit) {
+		w.machine.sick = "the port is closed"
+		w.bootsWith(func() {})
+		w.later(2 * w.health.Deadline)
+		w.unlock()
+		w.later(time.Minute)
+
+		w.machine.sick = ""
+		w.bootsWith(daemon.Fail)
+		w.keepsSlotFor(webIsDown)
+	})
+}
+
 func TestRebootByHandIsJudgedIfMissingMachinesDoNotCount(t *testing.T) {
 	inService(t, func(w *world, daemon *systemdtest.Unit) {
 		w.setPolicy(func(p *slots.Policy) { p.IgnoreMissing = true })
@@ -113,7 +128,7 @@ func TestRebootUnderTheSlotOfAnotherProgramIsJudged(t *testing.T) {
 				w.later(time.Minute)
 				daemon.Stop()
 				w.later(2 * time.Hour)
-				w.bootsWith(daemon.Fail)
+				w.bootsWith(daemon.Stop)
 				w.later(untilUnlock)
 				w.later(time.Minute)
 
@@ -123,13 +138,25 @@ func TestRebootUnderTheSlotOfAnotherProgramIsJudged(t *testing.T) {
 					w.Fatalf("the next machine asks for a slot: %v, want a refusal", err)
 				}
 
-				w.later(2 * w.health.Deadline)
 				w.keepsSlotFor(webIsDown)
 				w.unlock()
 				w.returnsToService()
 			})
 		})
 	}
+}
+
+func TestCommandJudgesWhatWasStoppedUnderALock(t *testing.T) {
+	inService(t, func(w *world, daemon *systemdtest.Unit) {
+		slot := w.take("m1", "locksmithctl lock")
+		w.later(time.Minute)
+		daemon.Stop()
+
+		w.call(manual.Request{Reason: "by ann", Fence: slot.Fence(), Since: slot.Record.Since})
+		w.rebooted(1)
+		w.bootsWith(daemon.Fail)
+		w.keepsSlotFor(webIsDown)
+	})
 }
 
 func TestRebootByHandIsJudgedWithoutAGroup(t *testing.T) {

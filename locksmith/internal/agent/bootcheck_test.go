@@ -453,6 +453,19 @@ func TestListOfARebootOutlastsARestoreOfTheStore(t *testing.T) {
 	})
 }
 
+func TestListOfARebootOutlastsARestoreWhileNoAgentRuns(t *testing.T) {
+	for name, start := range map[string]func(*world){"in this boot": (*world).restart, "in the next": (*world).boot} {
+		t.Run(name, func(t *testing.T) {
+			beforeReboot(t, func(w *world, daemon *systemdtest.Unit) {
+				w.rebootsWith(daemon.Fail)
+				deleteFleet(w.T, "test/"+w.Name())
+				start(w)
+				w.keepsSlotFor(webIsDown)
+			})
+		})
+	}
+}
+
 func TestNoRebootWithoutItsList(t *testing.T) {
 	for name, fail := range map[string]func(*world){
 		"systemd fails": func(w *world) { w.systemd().ListErr = errors.New("no answer") },
@@ -507,8 +520,29 @@ func TestListThatACommandHasLeft(t *testing.T) {
 		list, err := daemons.Machine{Systemd: w.systemd(), BootID: w.machine.bootID()}.Record(w.Context(), nil, w.now)
 		testenv.Must(w, err)
 		testenv.Must(w, slot.SetPhase(w.Context(), slots.Rebooting, w.machine.bootID(), ""))
-		testenv.Must(w, journal.LeaveRebootList(statedir.Dir(w.state), journal.RebootList{BootID: w.machine.bootID(), Fence: slot.Fence(), Daemons: list}))
+		left := journal.RebootList{BootID: w.machine.bootID(), Fence: slot.Fence(), Daemons: list}
+		testenv.Must(w, journal.LeaveRebootList(statedir.Dir(w.state), left, slot.Record.TakenBy != slots.TakenByAgent))
 	}
+
+	t.Run("after a drain by hand under a lock", func(t *testing.T) {
+		inService(t, func(w *world, daemon *systemdtest.Unit) {
+			slot := w.take("m1", "locksmithctl lock")
+			daemon.Stop()
+			leave(w, slot)
+			w.bootsWith(daemon.Fail)
+			w.keepsSlotFor(webIsDown)
+		})
+	})
+
+	t.Run("after a boot under a lock has lost the daemon", func(t *testing.T) {
+		inService(t, func(w *world, daemon *systemdtest.Unit) {
+			slot := w.take("m1", "locksmithctl lock")
+			w.bootsWith(daemon.Fail)
+			leave(w, slot)
+			w.bootsWith(daemon.Fail)
+			w.keepsSlotFor(webIsDown)
+		})
+	})
 
 	t.Run("beside an idle agent", func(t *testing.T) {
 		beforeReboot(t, func(w *world, daemon *systemdtest.Unit) {

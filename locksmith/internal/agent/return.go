@@ -78,8 +78,8 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		a.journal.Failed = a.BootID
 		a.journal.Save()
 	}
-	if a.state == Failed && a.bootCheck.LacksSlot() { // another program had it, and its unlock accepts no failure
-		a.Warn("cannot take a slot for this failed machine", a.takeFailedSlot(ctx, now, a.why.String()))
+	if a.bootCheck.LacksSlot() {
+		a.Warn("cannot take a slot for this unhealthy machine", a.takeLackingSlot(ctx, now))
 	}
 	err := a.record(ctx, slots.Verifying, "")
 	if errors.Is(err, slots.ErrPhase) { // the store had no space for Back
@@ -89,6 +89,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		a.Log.Info("somebody has released the slot; the machine is verified without it")
 		a.pipeline.Drop()
 		a.requests.AcceptFallback()
+		a.bootCheck.Refresh(ctx, now, false)
 	} else if err != nil {
 		a.verifyWithoutStore(ctx, now)
 		return 0, err
@@ -99,7 +100,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	}
 	a.updater.FailIfRolledBack(ctx, now)
-	a.reviewFailure(ctx)
+	a.reviewFailure(ctx, now)
 	if why := a.unaccepted(); len(why) > 0 { // no health check ends that
 		if a.state == Verifying {
 			return 0, a.fail(ctx, now, why...)
@@ -122,7 +123,8 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	case result.State == health.Overdue && a.state == Verifying:
 		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
 	}
-	if a.bootCheck.LacksSlot() && result.Why.NamesFailedUnit() { // so it counts as down before its deadline
+	isUnderForeignSlot := a.foreign != "" && a.bootCheck.LacksSlot()
+	if isUnderForeignSlot && result.Why.Code == reason.Unhealthy { // so it still counts as down when that slot ends
 		a.journal.SetUnhealthy(result.Why)
 	}
 	why := append(reason.List{result.Why}, repairWaits...)
@@ -136,13 +138,25 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 	return min(healthPoll, a.Settings.Poll), nil
 }
 
+// takeLackingSlot gives an unhealthy machine the slot that it could not take when it booted, as when another program had it.
+// The unlock of that program has accepted no failure.
+func (a *Agent) takeLackingSlot(ctx context.Context, now time.Time) error {
+	switch {
+	case a.state == Failed:
+		return a.takeFailedSlot(ctx, now, a.why.String())
+	case a.why.Has(reason.Unhealthy):
+		return a.noteBootWithoutSlot(ctx, now)
+	}
+	return nil
+}
+
 // verifyWithoutStore undrains a healthy machine while the store does not answer. Only its slot waits for that.
 func (a *Agent) verifyWithoutStore(ctx context.Context, now time.Time) {
 	a.updater.FailIfRolledBack(ctx, now)
 	if !a.journal.IsDrained() {
 		return
 	}
-	a.reviewFailure(ctx)
+	a.reviewFailure(ctx, now)
 	if len(a.unaccepted()) == 0 {
 		_, _ = a.pipeline.Verify(ctx, a.checks(now), now) // the next step has the result
 	}
@@ -181,10 +195,10 @@ func (a *Agent) awaitsUndrain() bool {
 }
 
 // reviewFailure ends a failure that an operator has accepted. Until then, a machine whose update has failed gets no services.
-func (a *Agent) reviewFailure(ctx context.Context) {
+func (a *Agent) reviewFailure(ctx context.Context, now time.Time) {
 	if a.isFailureAccepted() {
 		a.updater.AcceptFailure()
-		a.bootCheck.End()
+		a.bootCheck.Refresh(ctx, now, false)
 		a.requests.AcceptFallback()
 	}
 	if a.updater.Phase() == journal.UpdateFailed {

@@ -58,8 +58,13 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 		a.resumeUpdate(now, slot)
 		return nil
 	}
-	if slot == nil && a.bootCheck.IsUnchecked() { // whatever the policy, and also under the slot of another program
-		a.noteReboot()
+	if slot == nil {
+		if err := a.bootCheck.RecoverFromRestore(ctx); err != nil {
+			return err
+		}
+		if a.bootCheck.IsUnchecked() { // whatever the policy, and also under the slot of another program
+			a.noteReboot()
+		}
 	}
 	if slot == nil && do != leaveAlone {
 		if err := a.noteBootWithoutSlot(ctx, now); err != nil {
@@ -142,6 +147,7 @@ func (a *Agent) recordDown(ctx context.Context, r slots.Record, now time.Time) e
 		a.pipeline.Drop()
 		return nil
 	}
+	a.foreign = ""
 	a.bootCheck.Inherit(0)
 	return nil
 }

@@ -52,7 +52,8 @@ func (d *Daemons) Record(ctx context.Context, now time.Time) (journal.RebootList
 	}
 
 	var earlier daemons.List
-	if d.hasList() { // the machine may be half drained
+	isBorrowed := d.Slot() != nil && d.Slot().Record.TakenBy != slots.TakenByAgent
+	if d.hasList() || isBorrowed { // the machine may be half drained, or drained by hand under 'locksmithctl lock'
 		earlier = d.Journal.RebootList.Daemons
 	}
 
@@ -127,10 +128,27 @@ func (d *Daemons) IsUnchecked() bool {
 	return d.Journal.IsFirst || d.Slot() != nil // its slot may have ended while the machine was down, as by release-after
 }
 
+// RecoverFromRestore finds out why the slot of the list is gone at the start of the agent. If the store has never heard of it, then
+// a restore has lost it, and nobody has accepted a failure.
+func (d *Daemons) RecoverFromRestore(ctx context.Context) error {
+	fence := d.Journal.RebootList.Fence
+	if fence == 0 {
+		return nil
+	}
+
+	return d.InStore(ctx, func(ctx context.Context) error {
+		isKnown, err := d.Group.KnowsGrant(ctx, d.Self.ID, fence)
+		if err == nil && !isKnown {
+			d.takeOver()
+		}
+		return err
+	})
+}
+
 // LacksSlot reports whether the machine must pass a list, and has had no slot for it that an operator could unlock.
 func (d *Daemons) LacksSlot() bool { return d.Group != nil && d.Slot() == nil && d.isDue() }
 
-// End drops the list. It is for a machine that is in service, or whose failure is accepted.
+// End drops the list. It is for a machine that has passed its checks.
 func (d *Daemons) End() {
 	d.Journal.RemoveRebootList()
 	d.inServiceSince, d.refreshedAt = time.Time{}, time.Time{}

@@ -19,7 +19,7 @@ const (
 	maxRefresh = time.Hour
 )
 
-// Refresh is the step of a machine in service. It ends the list of the last slot, and records what runs now. Later it replaces
+// Refresh is the step of a machine that is in service or unlocked. It ends the list of the last slot, and records what runs now. Later it replaces
 // that list only while the machine isSteady, because an unhealthy machine, or one under maintenance, may lack daemons.
 func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
 	if list := &d.Journal.RebootList; list.Exists() && !list.InService {

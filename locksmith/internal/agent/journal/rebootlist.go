@@ -58,14 +58,22 @@ func (j *Journal) loadRebootList() {
 	}
 }
 
-// LeaveRebootList saves the list of a command that reboots the machine, for the agent of the next boot. If an agent has drained
-// the machine with the same slot, its list stays, because only that one has the daemons which the drain has stopped.
-func LeaveRebootList(dir statedir.Dir, l RebootList) error {
+// LeaveRebootList saves the list of a command that reboots the machine, for the agent of the next boot. The agent's list stays if
+// only that one has the daemons which are down by now. isBorrowed says that the machine had the slot before the command.
+func LeaveRebootList(dir statedir.Dir, l RebootList, isBorrowed bool) error {
 	var state State
 	var earlier RebootList
 	_, _ = dir.ReadJSON(machineFile, &state) // a damaged file is no reason to keep a list
 	_, _ = dir.ReadJSON(rebootListFile, &earlier)
-	if state.Drained != "" && earlier.Exists() && earlier.Fence == l.Fence {
+	switch {
+	case !earlier.Exists():
+	case earlier.InService:
+		if isBorrowed { // an operator may have drained the machine by hand
+			return nil
+		}
+	case earlier.Fence == 0: // the machine has yet to pass it
+		return nil
+	case earlier.Fence == l.Fence && state.Drained != "":
 		return nil
 	}
 
