@@ -70,12 +70,7 @@ func decodeUnit(name string, all bus.Properties) (u Unit, err error) {
 	var meetsConditions bool
 	var fileState string
 	var documentation []string
-	var conditions []struct {
-		Type              string
-		Triggers, Negates bool
-		Value             string
-		State             int32
-	}
+	var conditions []condition
 	err = all.StoreKnown(map[string]any{
 		"Id": &u.ID, "Names": &u.Names, "Result": &u.Result.name, "Job": &u.job, "InvocationID": &invocation,
 
@@ -104,7 +99,9 @@ func decodeUnit(name string, all bus.Properties) (u Unit, err error) {
 	u.ActiveSince = time.UnixMicro(int64(activeSinceMicros))
 	u.LastRun = durationOf(max(u.Deactivated, activated) - activated)
 	u.StartedAt, u.EndedAt = time.UnixMicro(int64(startedMicros)), time.UnixMicro(int64(endedMicros))
-	u.IsSkipped = (conditionsChecked != 0 && !meetsConditions) || u.Result.IsSkipped()
+	failsConditions := conditionsChecked != 0 && !meetsConditions
+	u.IsSkipped = failsConditions || u.Result.IsSkipped()
+	u.IsTurnedOff = failsConditions && hasFailedByNegation(conditions)
 	u.IsEnabledAtRuntime = fileState == "enabled-runtime"
 	u.IsEnabled = fileState == "enabled" || u.IsEnabledAtRuntime
 	u.IsSpecial = slices.Contains(documentation, "man:systemd.special(7)")

@@ -28,6 +28,8 @@ type Unit struct {
 	LastRun     time.Duration // how long it was active then; 0 while it still is
 	// IsSkipped says that a condition or ExecCondition= has kept its last start from running.
 	IsSkipped bool
+	// IsTurnedOff says that it was a negated condition, such as ConditionPathExists=!/etc/ssh/sshd_not_to_be_run.
+	IsTurnedOff bool
 	// When its last start began, and when it last became inactive or failed.
 	StartedAt, EndedAt time.Time
 	// When it last stopped being active, and when its main process ended, by the clock of Starts.
@@ -129,6 +131,9 @@ func (u *Unit) String() string {
 
 // IsWanted reports whether another unit pulls this one in.
 func (u *Unit) IsWanted() bool { return len(u.WantedBy) > 0 || len(u.RequiredBy) > 0 }
+
+// IsDefaultTarget reports whether default.target names the unit.
+func (u *Unit) IsDefaultTarget() bool { return u.hasName("default.target") }
 
 // IsJob reports whether a service is meant to end.
 func (u *Unit) IsJob() bool {

@@ -172,7 +172,7 @@ func (d *Daemons) Check(ctx context.Context, now time.Time, others error) error 
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	verdict, err := d.Journal.DaemonHost().Judge(ctx, d.Journal.RebootList.Daemons, since, now)
+	verdict, err := d.Journal.DaemonHost().AfterPlainReboot().Judge(ctx, d.Journal.RebootList.Daemons, since, now)
 	if err != nil && others != nil {
 		return others
 	}

@@ -5,10 +5,10 @@
 //	Record ──► handover ──► NoteHandover ──► drain ──► NoteDrain ──► install ──► AddNew
 //	       ──► reboot, if any ──► Start ──► undrain ──► Judge, again and again
 //
-// A plain reboot takes only the steps Record, NoteHandover and Judge.
+// A plain reboot takes only the steps Record, NoteHandover if there is a handover, and Judge.
 //
-// A daemon is enabled if each boot starts it, directly or through other units. A helper is a unit that comes and goes with an
-// on-demand service, its owner.
+// The boot is multi-user.target and whatever default.target names. A daemon is enabled if each boot starts it, directly or through
+// other units. A helper is a unit that comes and goes with an on-demand service, its owner.
 //
 // The list also has the oneshot services and mounts that the boot starts, such as a firewall. They must succeed again, and are
 // only judged: see [Kind].
@@ -61,4 +61,15 @@
 //   - It is elected, requires an elected service, or is started only by one.
 //   - It is started only by hand, or by a timer, a socket, a device or a mount.
 //   - It is an automount, or a program such as Docker mounted it.
+//
+// # After a plain reboot
+//
+// The same rules apply, except that no unit counts for being disabled. A daemon or socket that is down without having failed does
+// not count in these cases:
+//
+//   - The boot no longer asks for it, as after systemctl disable or set-default.
+//   - A negated condition skips it, or the socket or timer that starts it. Any other condition is no excuse, because it may be about
+//     a config file that is lost. After a daemon-reload, systemd no longer tells which one has failed, so all must be negated.
+//   - Only an elected service pulls it in, and this machine stands by.
+//   - It has BindsTo= or Requisite= on a unit that a negated condition skips, or on an elected service that runs elsewhere.
 package daemons

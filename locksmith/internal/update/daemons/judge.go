@@ -228,10 +228,15 @@ func (m Machine) runsElsewhere(ctx context.Context, name string) bool {
 // hasLeft reports whether a daemon is no longer meant to run on this machine.
 func (m Machine) hasLeft(ctx context.Context, d *Daemon, c *systemd.Unit) (bool, error) {
 	if c.Load.IsNotFound() || c.Load.IsMasked() {
-		return !d.isUnlinked(c), nil
+		return !m.isUnlinked(d, c), nil
 	}
 	if isGated(c) {
 		return false, nil
+	}
+
+	staysOff, err := m.isMeantToStayOff(ctx, d, c)
+	if err != nil || staysOff {
+		return staysOff, err
 	}
 
 	startsAtBoot, err := m.startsAtBoot(ctx, c)

@@ -64,6 +64,8 @@ type Machine struct {
 	Vouched Memory
 	// InstalledNothing says that the update has changed no package. A start would then only hide why a daemon had failed.
 	InstalledNothing bool
+	// isPlainReboot is set by [Machine.AfterPlainReboot].
+	isPlainReboot bool
 }
 
 // ignores reports whether a unit is neither started nor judged. That always holds for those that only delay the boot until
@@ -179,7 +181,7 @@ func (m Machine) correctEarlier(ctx context.Context, d *Daemon) error {
 		return err
 	}
 
-	isLinked, err := m.reaches(ctx, c, starters, isDefaultTarget)
+	isLinked, err := m.reaches(ctx, c, starters, isBootTarget)
 	if err != nil {
 		return err
 	}

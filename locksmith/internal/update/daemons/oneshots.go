@@ -123,7 +123,7 @@ func (m Machine) isNeededAtEachBoot(ctx context.Context, c *systemd.Unit, inFsta
 // isPartOfBoot reports whether each boot starts a unit. Unlike for isEnabled, it is not enough that a timer, a socket or an
 // automount may do so later.
 func (m Machine) isPartOfBoot(ctx context.Context, c *systemd.Unit) (bool, error) {
-	return m.reachesAtNextBoot(ctx, c, bootStarters, isDefaultTarget)
+	return m.reachesAtNextBoot(ctx, c, bootStarters, isBootTarget)
 }
 
 // bootStarters returns the units whose start always includes that of a unit. Elected services are left out, because they start on

@@ -107,13 +107,13 @@ func (m Machine) startsAtBoot(ctx context.Context, service *systemd.Unit) (bool,
 // isBootRoot reports whether a unit is a target of this boot or a device.
 func isBootRoot(c *systemd.Unit) bool {
 	isOfThisBoot := isTarget(c.ID) && !c.IsDown()
-	// multi-user.target is down if the update has broken a unit that it requires.
-	return isOfThisBoot || c.ID == "multi-user.target" || strings.HasSuffix(c.ID, ".device")
+	// The target of each boot is down if the update has broken a unit that it requires.
+	return isOfThisBoot || isBootTarget(c) || strings.HasSuffix(c.ID, ".device")
 }
 
 // isEnabled reports whether each boot starts a service. Unlike startsAtBoot, that does not depend on what has happened in this one.
 func (m Machine) isEnabled(ctx context.Context, service *systemd.Unit) (bool, error) {
-	return m.reachesAtNextBoot(ctx, service, starters, isDefaultTarget)
+	return m.reachesAtNextBoot(ctx, service, starters, isBootTarget)
 }
 
 // reachesAtNextBoot is reaches for a chain of starters, without the links that end with this boot.
@@ -138,11 +138,11 @@ func without(names, unwanted []string) []string {
 
 func isTarget(name string) bool { return strings.HasSuffix(name, ".target") }
 
-func isDefaultTarget(c *systemd.Unit) bool {
-	return c.ID == "multi-user.target" || c.ID == "graphical.target"
-}
+// isBootTarget reports whether each boot asks for a target.
+func isBootTarget(c *systemd.Unit) bool { return c.ID == "multi-user.target" || c.IsDefaultTarget() }
 
 // isDisabled reports whether a daemon that was enabled still has its unit, and no boot starts it anymore.
+// After a plain reboot that is no fault, and the answer is no.
 func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 	if !d.isEnabled() {
 		return false, nil
@@ -153,7 +153,10 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 		return false, err
 	}
 	if !c.Load.IsLoaded() || isGated(c) {
-		return d.isUnlinked(c), nil
+		return m.isUnlinked(d, c), nil
+	}
+	if m.followsPlainReboot(d) {
+		return false, nil
 	}
 	if d.Kind != Service && isEnabledItself(c) {
 		return false, nil
@@ -161,14 +164,19 @@ func (m Machine) isDisabled(ctx context.Context, d *Daemon) (bool, error) {
 
 	// Any other target may be active only in this boot.
 	startsAtBoot, err := m.reachesAtNextBoot(ctx, c, starters, func(c *systemd.Unit) bool {
-		return isDefaultTarget(c) || strings.HasSuffix(c.ID, ".device")
+		return isBootTarget(c) || strings.HasSuffix(c.ID, ".device")
 	})
 	return !startsAtBoot, err
 }
 
 // isUnlinked reports whether systemd no longer finds an enabled daemon whose unit file is still there. That is how systemctl
-// disable leaves a unit that was enabled by its path.
-func (d *Daemon) isUnlinked(c *systemd.Unit) bool {
+// disable leaves a unit that was enabled by its path. After a plain reboot it matters only if the boot still wants the unit,
+// as when the file is on a disk that is mounted too late.
+func (m Machine) isUnlinked(d *Daemon, c *systemd.Unit) bool {
+	if m.followsPlainReboot(d) && !c.IsWanted() {
+		return false
+	}
+
 	isOfNix := strings.HasPrefix(d.File, "/nix/store/") // NixOS keeps the files of removed units, and cannot disable a unit
 	if !c.Load.IsNotFound() || !d.isEnabled() || d.File == "" || isOfNix {
 		return false
