@@ -14,6 +14,7 @@ import (
 const (
 	startReboots = "locksmithctl rollout start --group web"
 	showPlan     = "locksmithctl plan --group web"
+	rebootList   = "/var/lib/locksmith/reboot-daemons"
 )
 
 // goodReboots fails unless a rollout reboots both servers without an operator.
@@ -40,6 +41,41 @@ func (s *servers) rebootBusy() {
 	s.use()
 	s.goodReboots()
 	s.sh(s.canary, "! systemctl is-active rpc-statd")
+}
+
+// rebootUnplanned reboots a busy canary by hand, and then cuts its power. An operator has disabled a daemon that is on its list.
+func (s *servers) rebootUnplanned() {
+	s.comesBack(func() {
+		s.sh(s.canary, "systemctl disable --now cron; systemd-run --on-active=1 systemctl reboot")
+	})
+	s.sh(s.canary, "! systemctl is-active cron")
+	s.sh(s.canary, "systemctl enable --now cron")
+
+	s.comesBack(func() {
+		s.canary.PowerCut()
+		s.canary.Start()
+	})
+}
+
+// comesBack fails unless the canary checks its busy daemons after a boot that the agent has not begun, and then releases its slot.
+func (s *servers) comesBack(reboot func()) {
+	s.Helper()
+	const hasList = `grep '"in_service":true' ` + rebootList + ` | grep cron.service | grep rpc-statd.service | grep cockpit.service`
+
+	// A new agent makes its list without waiting for the next refresh.
+	s.use()
+	s.sh(s.canary, "systemctl restart locksmithd")
+	s.await(s.canary, hasList)
+
+	boots := len(s.canary.Boots())
+	reboot()
+	s.canary.WaitBoots(harness.WithTimeout(s.T, rolloutTime), boots+1)
+
+	s.await(s.canary, "journalctl --boot -u locksmithd STATE=verifying --output verbose | grep FENCE=") // it has taken a slot
+	s.await(s.canary, "journalctl --boot -u locksmithd STATE=idle | grep locksmithd")
+	s.await(s.store, showPlan+" | grep ' 0 of 1 slots taken' && "+showPlan+" | grep '2 idle'")
+	s.sh(s.canary, "! journalctl --boot -u locksmithd STATE=failed | grep locksmithd")
+	s.hasBooted(s.canary, boots+1)
 }
 
 // rebootWithOldFaults reboots a canary with daemons that were down before: one has crashed, and one was stopped. Neither comes back.

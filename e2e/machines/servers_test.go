@@ -84,6 +84,7 @@ func TestSecondDayOfOrdinaryServers(t *testing.T) {
 	t.Run("reboots", func(t *testing.T) {
 		s := newServers(t)
 		s.timed("busy daemons", s.rebootBusy)
+		s.timed("by hand and by a power cut", s.rebootUnplanned)
 		s.timed("old faults", s.rebootWithOldFaults)
 		s.timed("bad settings", s.rebootWithBadSettings)
 	})
