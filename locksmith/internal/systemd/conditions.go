@@ -1,6 +1,9 @@
 package systemd
 
-import "slices"
+import (
+	"os"
+	"slices"
+)
 
 // condition is a line such as ConditionPathExists=. The fields are in the order of D-Bus.
 type condition struct {
@@ -25,7 +28,20 @@ func hasFailedByNegation(conditions []condition) bool {
 
 	// After a daemon-reload, systemd still knows that the unit was skipped, but not by which condition.
 	if len(suspects) == 0 {
+		if slices.ContainsFunc(conditions, condition.forbidsExistingPath) {
+			return true
+		}
 		suspects = conditions
 	}
 	return len(suspects) > 0 && !slices.ContainsFunc(suspects, func(c condition) bool { return !c.Negates })
+}
+
+// forbidsExistingPath reports whether the condition is a ConditionPathExists=! that keeps its unit from starting now.
+func (c condition) forbidsExistingPath() bool {
+	if c.Type != "ConditionPathExists" || !c.Negates || c.Triggers {
+		return false
+	}
+
+	_, err := os.Stat(c.Value)
+	return err == nil
 }

@@ -14,6 +14,8 @@ func TestOnlyANegatedConditionTurnsAUnitOff(t *testing.T) {
 	plain := func(state int32) condition { return condition{State: state} }
 	negated := func(state int32) condition { return condition{Negates: true, State: state} }
 	either := func(c condition) condition { c.Triggers = true; return c }
+	marker := func(path string) condition { return condition{Type: "ConditionPathExists", Negates: true, Value: path} }
+	dir := t.TempDir()
 
 	for name, c := range map[string]struct {
 		conditions   []condition
@@ -26,6 +28,8 @@ func TestOnlyANegatedConditionTurnsAUnitOff(t *testing.T) {
 		"mixed alternatives":              {conditions: []condition{either(negated(failed)), either(plain(failed))}},
 		"all negated, after a reload":     {conditions: []condition{negated(unknown), negated(unknown)}, want: true},
 		"mixed, after a reload":           {conditions: []condition{negated(unknown), plain(unknown)}},
+		"a marker, after a reload":        {conditions: []condition{marker(dir), plain(unknown)}, want: true},
+		"no marker, after a reload":       {conditions: []condition{marker(dir + "/missing"), plain(unknown)}},
 		"removed, after a reload":         {conditions: []condition{}},
 		"negated and met, after a reload": {conditions: []condition{negated(unknown)}, areMet: true},
 	} {

@@ -69,7 +69,8 @@
 //
 //   - The boot no longer asks for it, as after systemctl disable or set-default.
 //   - A negated condition skips it, or the socket or timer that starts it. Any other condition is no excuse, because it may be about
-//     a config file that is lost. After a daemon-reload, systemd no longer tells which one has failed, so all must be negated.
+//     a config file that is lost. After a daemon-reload, systemd no longer tells which one has failed. Then all must be negated,
+//     or the file of a ConditionPathExists=! must exist.
 //   - Only an elected service pulls it in, and this machine stands by.
 //   - It has BindsTo= or Requisite= on a unit that a negated condition skips, or on an elected service that runs elsewhere.
 package daemons
