@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -39,7 +40,7 @@ They read the variables of their flags from /etc/locksmith/services/UNIT.env, fo
 	Example: `  locksmithctl service list
   locksmithctl service move scheduler --to web-2`,
 	Sub: []command{
-		serviceListCommand, withFlags(serviceMoveCommand), serviceForgetCommand,
+		serviceListCommand, withFlags(serviceMoveCommand), serviceForgetCommand, serviceUngateCommand,
 		withFlags(serviceLeadCommand), withFlags(serviceTimerCommand), withFlags(serviceFenceCommand),
 	},
 	Group: ignoresGroup,
@@ -217,6 +218,39 @@ Without HOST, it removes all candidates, which ends the alert for a service with
 		}
 		return r.did(gone, "Would forget", "Forgot", strings.Join(hosts, ", ")+" as a candidate for "+r.serviceName+"."), nil
 	},
+}
+
+var serviceUngateCommand = command{
+	Use:   "ungate UNIT",
+	Short: "Let a service start without the election that this machine has left",
+	Long: `ungate lets the service UNIT and its parts start on this machine, even while another machine runs them. Until then, they
+stay stopped on a machine that has left the election, also after a boot.
+
+It removes the file that lock-leader@UNIT has left in /etc/locksmith/gated, and reloads systemd. It starts nothing, needs neither
+the store nor any settings, and refuses while lock-leader@UNIT is enabled or running.`,
+	Example: `  systemctl disable --now lock-leader@scheduler
+  locksmithctl service ungate scheduler`,
+	Edit:      readNoSettings,
+	LinuxOnly: true,
+	Args:      cobra.ExactArgs(1),
+	Check:     refuseDryRun,
+	Run: func(r request) error {
+		outcome, err := elected.Ungate(r.Ctx, r.Args[0])
+		if errors.Is(err, fs.ErrPermission) {
+			return &failure{text: "Error: " + err.Error(), hint: "Run it as root."}
+		}
+		if err != nil {
+			return &failure{text: "Error: " + err.Error()}
+		}
+
+		_, err = fmt.Fprintln(r.cmd.OutOrStdout(), outcome)
+		return err
+	},
+}
+
+// readNoSettings is for a command that must work whatever the settings are.
+func readNoSettings(cmd *cobra.Command) {
+	cmd.PersistentPreRunE = func(*cobra.Command, []string) error { return nil }
 }
 
 // adviseOnServiceAccess is adviseOnAccess for the election of a service.

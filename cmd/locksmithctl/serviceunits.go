@@ -156,10 +156,8 @@ func serviceFenceCommand(f *pflag.FlagSet) command {
 		Short: "Kill a service whose lease may end; lock-guard@.service runs this",
 		Long: `fence kills the service UNIT and its parts on this machine, keeps them from starting, and waits for their cleanup. It needs
 neither the store nor any settings. To move a service without harm, use 'service move'.`,
-		Example: `  systemctl stop lock-guard@scheduler`,
-		Edit: func(cmd *cobra.Command) {
-			cmd.PersistentPreRunE = func(*cobra.Command, []string) error { return nil } // nothing may delay it, so it reads no settings
-		},
+		Example:   `  systemctl stop lock-guard@scheduler`,
+		Edit:      readNoSettings, // nothing may delay it
 		LinuxOnly: true,
 		Args:      cobra.ExactArgs(1),
 		Check:     refuseDryRun,

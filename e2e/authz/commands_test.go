@@ -182,8 +182,8 @@ var notRun = map[string][]string{
 	"prints nothing; see cmd/coordctl":        {"coordctl make-mirror"},
 	"needs systemd; see e2e/machines": {
 		"locksmithctl reboot", "locksmithctl restart", "locksmithctl send-need-reboot", "locksmithd reload",
-		"locksmithctl service lead", "locksmithctl service timer", "locksmithctl service fence", "locksmithd run-update",
-		"locksmithd prepare-upgrade", "locksmithd upgrade",
+		"locksmithctl service lead", "locksmithctl service timer", "locksmithctl service fence", "locksmithctl service ungate",
+		"locksmithd run-update", "locksmithd prepare-upgrade", "locksmithd upgrade",
 	},
 }
 

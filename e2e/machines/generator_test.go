@@ -39,11 +39,19 @@ func TestGates(t *testing.T) {
 		etc + "running.service":    "",
 		etc + "of-running.service": "PartOf=running.service",
 		etc + `es\x2dcape.service`: "",
+		etc + "left.service":       "",
+		etc + "of-left@.service":   "PartOf=left.service",
+		etc + "needs-left.service": "Requires=left.service of-left@1.service renamed.service of-renamed.service\nAfter=left.service",
+		etc + "renamed.service":    "",
+		etc + "of-renamed.service": "PartOf=renamed.service",
 	} {
 		files[path] = sleeper + "[Unit]\n" + settings + "\n"
 	}
 	files[etc+`srv-a\x2db.mount`] = "[Unit]\nPartOf=app.service\n[Mount]\nWhat=tmpfs\nWhere=/srv/a-b\nType=tmpfs\n"
 	files[etc+"worker@shared.service.d/part.conf"] = "[Unit]\nPartOf=plain.service\n"
+	for _, name := range []string{"app", "site@a", "left", "old-name", "alias", "removed"} {
+		files["/etc/locksmith/gated/"+name+".service"] = ""
+	}
 	fleet := newFleet(t)
 	m := fleet.Add(machines.Spec{Name: "a", Files: files, Units: []string{"lock-timer@job.service", `lock-leader@es\x2dcape.service`}})
 	fleet.Start()
@@ -63,8 +71,15 @@ func TestGates(t *testing.T) {
 	execute(t, m, "ln", "-s", "app.service", etc+"alias.service")
 	execute(t, m, "ln", "-s", "../lock-leader@.service", usr+"multi-user.target.wants/lock-leader@vendor.service")
 	m.WriteFile("/run/lock-leader/running/lock-leader", "parts take-over\n") // a holder that runs, but is not enabled
+	execute(t, m, "ln", "-s", "renamed.service", etc+"old-name.service")
 	execute(t, m, "systemctl", "daemon-reload")
 	want("inactive", "by-alias", "vendor", "running", "of-running")
+
+	// Of a service that has only a mark, a start by hand fails, and one by another unit is skipped.
+	want("active", "needs-left")
+	for _, unit := range []string{"left", "of-left@1", "renamed", "of-renamed"} {
+		execute(t, m, "sh", "-c", `! systemctl start "$0" && ! systemctl is-active "$0"`, unit)
+	}
 
 	m.WriteFile("/run/lock-leader/app/leading", "")
 	m.WriteFile(`/run/lock-leader/es\x2dcape/leading`, "")

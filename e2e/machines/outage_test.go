@@ -29,6 +29,7 @@ func TestSecondDayOfAnOutage(t *testing.T) {
 	s.outlastAnOutage()
 	s.serveWithoutAQuorum()
 	s.shutDownAll()
+	s.leaveTheElection()
 }
 
 func (s *services) outlastAnOutage() {
@@ -80,4 +81,14 @@ func (s *services) shutDownAll() {
 	}
 	s.awaitAllReady()
 	s.awaitLeader(s.Machines...)
+}
+
+// leaveTheElection follows "Undo it" with a service that is enabled, and that another unit wants.
+func (s *services) leaveTheElection() {
+	m := s.others(s.awaitLeader(s.Machines...))[0]
+	s.expect(s.sh(m, "! locksmithctl service ungate scheduler"), "still in the election")
+	s.sh(m, "systemctl add-wants multi-user.target scheduler.service everywhere.service; "+s.block("systemctl disable")+"systemctl --no-block reboot")
+	m.WaitBoots(harness.WithTimeout(s.T, rolloutTime), 3)
+	s.await(m, "systemctl is-active everywhere")
+	s.sh(m, "! systemctl start scheduler && ! systemctl is-active scheduler && ! systemctl is-active mailer")
 }

@@ -103,7 +103,7 @@ func TestServiceAndTimerRunOnce(t *testing.T) {
 	s.expect(s.sh(s.a, "! dpkg --remove locksmith"), "systemctl disable --now lock-")
 	s.onAll(s.block("systemctl disable"))
 	s.expect(s.await(s.a, "locksmithctl --secret-file "+secretFile+" service list"), "There are no services")
-	s.sh(s.a, "systemctl start scheduler; systemctl is-active scheduler")
+	s.sh(s.a, s.block("locksmithctl service ungate")+"systemctl is-active scheduler")
 }
 
 const leaderStatus = "systemctl show --value --property=StatusText lock-leader@scheduler"
@@ -162,6 +162,7 @@ systemctl enable --now lock-leader@hello
 	s.await(s.b, "journalctl --unit hello | grep 'hello from'")
 	s.show(s.b, "$ journalctl --unit hello --output cat --grep 'hello from'\nhello from b\n")
 	s.onAll(`systemctl disable --now lock-leader@hello
+locksmithctl service ungate hello
 coordctl user delete "hello-$(hostname)"
 rm -r /etc/systemd/system/hello.service /etc/locksmith/services/hello
 `)

@@ -133,3 +133,29 @@ func TestPreinstRefusesOnlyOldHolders(t *testing.T) {
 		})
 	}
 }
+
+// TestScriptsKeepTheGates checks that an upgrade marks the services of holders from before it, and that the generator cannot be
+// removed while a service has a mark.
+func TestScriptsKeepTheGates(t *testing.T) {
+	fakes := t.TempDir()
+	for _, name := range []string{"systemctl", "systemd-sysusers", "systemd-tmpfiles"} {
+		testenv.Must(t, os.WriteFile(filepath.Join(fakes, name), []byte("#!/bin/sh\n"), 0o755))
+	}
+
+	const run = `scripts=$PWD/deploy/packages; export PATH="$0:$PATH" DPKG_ROOT="$1"; cd "$1"
+		wants=etc/systemd/system/multi-user.target.wants
+		mkdir -p $wants run/lock-leader/started run/lock-leader/job
+		ln -s /nowhere $wants/lock-leader@site@enabled.service
+		touch run/lock-leader/started/lock-leader run/lock-leader/job/lock-timer
+		sh "$scripts/locksmith.postinst" configure 1.0
+		ls etc/locksmith/gated
+		rm $wants/* etc/locksmith/gated/site@*
+		sh "$scripts/locksmith.prerm" remove 2>&1 | grep -o 'locksmithctl.*'
+		sh "$scripts/locksmith.prerm" remove 2>/dev/null || echo refused
+		rm etc/locksmith/gated/*
+		sh "$scripts/locksmith.prerm" remove`
+	const want = "site@enabled.service\nstarted.service\nlocksmithctl service ungate 'started'\nrefused"
+	if got := harness.RunInRoot(t, "sh", "-ec", run, fakes, t.TempDir()); strings.TrimSpace(got) != want {
+		t.Errorf("the scripts print %q, want %q", got, want)
+	}
+}

@@ -9,6 +9,9 @@ import (
 // settingsDir has a credentials directory and a file of variables for each unit.
 const settingsDir = "/etc/locksmith/services/"
 
+// markDir names the services that lock-leader@ has run for. The generator and the scripts of the package know it too.
+const markDir = "/etc/locksmith/gated"
+
 // Credentials returns the credentials directory that this machine has for a unit, or "".
 func Credentials(unit string) string {
 	if !unitname.IsFull(unitname.Full(unit)) {

@@ -1,7 +1,7 @@
 // Package elected has the commands for services that run on one machine of a fleet, under lock-leader@ or lock-timer@.
 // It checks the names that an operator or a unit gives, and says what to do about a wrong one.
 //
-// [Request] and [Fence] act on a unit of this machine. [Find], [Move] and [Removable] act on its record in the store.
+// [Request], [Fence] and [Ungate] act on a unit of this machine. [Find], [Move] and [Removable] act on its record in the store.
 package elected
 
 import (
@@ -21,6 +21,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/service/unit"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
+	"github.com/coordd/coordd/recipes/input"
 )
 
 // Request asks to run a unit of this machine under a leadership or a lock. If one of its methods returns an
@@ -101,7 +102,7 @@ func unitNamed(name string) (unit.Unit, error) {
 			Hint: "Name the service, also for a timer or a socket: report, not report.timer.",
 		}
 	}
-	return unit.Unit{Name: full, Systemd: unit.Manager{}}, nil
+	return unit.Unit{Name: full, MarkDir: markDir, Systemd: unit.Manager{}}, nil
 }
 
 // explainUnfit marks the error of a unit that can never run under a lease. It leaves other errors as they are.
@@ -122,6 +123,26 @@ func Fence(ctx context.Context, name string) error {
 		return fmt.Errorf("%s may still have processes: %w", u.Name, err)
 	}
 	return nil
+}
+
+// Ungate lets a unit start without the election that this machine has left. It returns what follows from that.
+func Ungate(ctx context.Context, name string) (outcome string, _ error) {
+	u, err := unitNamed(name)
+	if err != nil {
+		return "", err
+	}
+
+	isStillGated, err := u.Ungate(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	if isStillGated {
+		return fmt.Sprintf("%s has no marker file now, but it still has a gate. To see whose: systemctl cat %s", u.Name, input.ShellWord(u.Name)), nil
+	}
+	return fmt.Sprintf("%s can now start on this machine, even while another machine runs it.\n"+
+		"The next boot starts it if it is enabled, or if another unit wants it.\n"+
+		"To join the election again: systemctl enable --now %s", u.Name, input.ShellWord(unit.LeaderTemplate+"@"+u.Short())), nil
 }
 
 // Kill is the first step of [Fence]. It returns when the signals are sent.

@@ -86,6 +86,10 @@ func (c *Candidate) Run(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
+
+	c.mark()
+	defer c.mark() // whoever disables the holder has made /etc writable
+
 	listener, err := c.Dir.Listen(c.Unit.Name)
 	if err != nil {
 		return err
@@ -98,6 +102,13 @@ func (c *Candidate) Run(ctx context.Context) error {
 	running.Go(func() { standby.Serve(serving, listener, c) })
 	c.Ready()
 	return c.takePart(ctx)
+}
+
+// mark keeps the service gated if this machine leaves the election. A read-only /etc must not keep it from taking part.
+func (c *Candidate) mark() {
+	if err := c.Mark(); err != nil {
+		c.Report(fmt.Sprintf("Warning: %s loses its gate if this machine leaves the election: %v", c.Unit.Name, err))
+	}
 }
 
 // reject stops a service that is unfit for the election, and tells the store why. A name that is misspelled leaves no trace.

@@ -79,7 +79,7 @@ func (c *Candidate) auditor() audit.Auditor { return audit.Auditor{Unit: &c.Unit
 func (v *surveyor) audit(ctx context.Context, s *unit.Set) {
 	hazards := v.auditor().Hazards(ctx, s)
 	if v.IsDisabled(ctx, unit.LeaderTemplate) {
-		hazards = append(hazards, fmt.Sprintf("%s has no gate after the next boot. Run 'systemctl enable %s'",
+		hazards = append(hazards, fmt.Sprintf("the next boot takes this machine out of the election for %s. Run 'systemctl enable %s'",
 			v.Unit.Name, input.ShellWord(unit.LeaderTemplate+"@"+v.Short())))
 	}
 	lacksInstance := v.auditor().LacksInstance(ctx, s)

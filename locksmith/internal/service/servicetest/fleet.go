@@ -48,7 +48,7 @@ type Host struct {
 // NewHost adds a machine on which nothing runs yet.
 func (f *Fleet) NewHost() *Host {
 	h := &Host{Systemd: &Systemd{t: f.T, running: &f.Running}, Line: f.server.NewLine()}
-	h.unit = &unit.Unit{Name: "app.service", Dir: standby.Dir(f.TempDir() + "/lock-leader"), Systemd: h.Systemd}
+	h.unit = &unit.Unit{Name: "app.service", Dir: standby.Dir(f.TempDir() + "/lock-leader"), MarkDir: f.TempDir() + "/gated", Systemd: h.Systemd}
 	must.Succeed(os.MkdirAll(h.unit.Path(""), 0o700))
 
 	h.Service = systemd.Unit{

@@ -15,6 +15,7 @@
 //   - A [Set] is the service with its parts: its sockets, and the units that are PartOf= it. It is gated, stopped and killed as a whole.
 //   - The permit is a file that exists while the set may start.
 //   - The gate is the condition for that file. A generator adds it to the units, together with the variables of the token.
+//   - The mark is a file in /etc that lock-leader@ leaves. It keeps the gate on a machine that has left the election.
 //   - A [Term] is the time in which the set may run under one leadership or lock.
 //   - A cleanup is a command that undoes what a unit has set up, such as its ExecStopPost=. All other processes are the workload.
 //   - To fence is to kill the workload and wait for the cleanup. That replaces a stop that fails, or for which the lease is too short.

@@ -26,18 +26,21 @@ func (u *Unit) Ungated(s *Set) []*systemd.Unit {
 }
 
 // makeGate runs the generator again if a gate is missing. At a first boot, systemd applies the presets only after its generators.
+// It also does so if the gate may be that of a machine that has left the election, which refuses the holder's starts too.
 func (u *Unit) makeGate(ctx context.Context) error {
 	s, err := u.ReadSet(ctx)
 	if err != nil {
 		return err
 	}
-	if len(u.Ungated(s)) == 0 {
+	refusesStart := slices.ContainsFunc(s.Owned(), func(c *systemd.Unit) bool { return c.RefusesStart })
+	if len(u.Ungated(s)) == 0 && !refusesStart {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, ReloadTimeout)
 	defer cancel()
-	if err := u.Systemd.Reload(ctx); err != nil && !u.IsGated(s.Main) {
+	needsReload := !u.IsGated(s.Main) || s.Main.RefusesStart
+	if err := u.Systemd.Reload(ctx); err != nil && needsReload {
 		return fmt.Errorf("reload systemd for the gate of %s: %w", u.Name, err)
 	}
 	return nil // CheckFit and package audit tell what is still missing
@@ -55,6 +58,8 @@ func (u *Unit) CheckFit(ctx context.Context, template string) error {
 		return fmt.Errorf("%w %s: it is an alias; use %s@%s", ErrUnfit, u.Name, template, strings.TrimSuffix(s.ID, ".service"))
 	case s.PAMName != "":
 		return fmt.Errorf("%w %s: with PAMName=, its processes leave its cgroup, and would outlive the lease. Reset that setting in a drop-in", ErrUnfit, u.Name)
+	case template == TimerTemplate && u.IsMarked():
+		return fmt.Errorf("%w %s: it still has the gate of %s@. To remove it: %s", ErrUnfit, u.Name, LeaderTemplate, u.UngateCommand())
 	case s.RefusesStart || s.RefusesStop:
 		return fmt.Errorf("%w %s: it has RefuseManualStart= or RefuseManualStop=. Set them to no in a drop-in", ErrUnfit, u.Name)
 	case !u.IsGated(&s):

@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/service/standby"
+	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
@@ -63,7 +64,12 @@ func (h *Holder) release(template string) {
 	if !h.IsDisabled(ctx, template) || h.IsShuttingDown(ctx) {
 		return
 	}
-	if err = errors.Join(err, h.Systemd.Reload(ctx)); err != nil {
+	err = errors.Join(err, h.Systemd.Reload(ctx))
+	if h.IsMarked() { // without the reload, a start is skipped instead of refused
+		h.Report(fmt.Sprintf("%s stays stopped on this machine, also after a boot. To run it without the election: %s", h.Unit.Name, h.UngateCommand()))
+		return
+	}
+	if err != nil {
 		h.Report(fmt.Sprintf("%s cannot start until you run 'systemctl daemon-reload': %v", h.Unit.Name, err))
 	}
 	if s, _ := h.Read(ctx); s.IsEnabled { // without an answer, there is no warning
@@ -71,10 +77,14 @@ func (h *Holder) release(template string) {
 	}
 }
 
-// IsDisabled reports whether the next boot will neither start the holder nor gate its unit.
+// IsDisabled reports whether the next boot will not start the holder.
 func (h *Holder) IsDisabled(ctx context.Context, template string) bool {
 	self, err := h.ReadOf(ctx, template+"@"+h.Unit.Name)
-	return err == nil && !self.IsWanted() && !self.IsEnabled // the unit that wants it may not be loaded
+	return err == nil && isDisabled(&self)
+}
+
+func isDisabled(holder *systemd.Unit) bool {
+	return !holder.IsWanted() && !holder.IsEnabled // the unit that wants it may not be loaded
 }
 
 // InSession runs f with a new client and a session. The unit must have no process, before and after.

@@ -37,6 +37,7 @@ const minPoll, maxPoll = 5 * time.Millisecond, time.Second
 type Unit struct {
 	Name    string // such as scheduler.service
 	Dir     standby.Dir
+	MarkDir string // has the marks, which are empty files named like their services
 	Systemd Systemd
 }
 
