@@ -59,6 +59,8 @@ var changes = map[string]change{
 
 	"A reboot waits for the end of the boot":                      {test: "TestRebootWaitsForTheEndOfTheBoot"},
 	"Settings that lose a hook, a check or a blocker are invalid": {test: "TestNoSourceDropsAProtection"},
+
+	"A service stays stopped on a machine that leaves its election": {test: "TestSecondDayOfAnOutage"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
