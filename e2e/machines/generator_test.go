@@ -41,7 +41,7 @@ func TestGates(t *testing.T) {
 		etc + `es\x2dcape.service`: "",
 		etc + "left.service":       "",
 		etc + "of-left@.service":   "PartOf=left.service",
-		etc + "needs-left.service": "Requires=left.service of-left@1.service renamed.service of-renamed.service\nAfter=left.service",
+		etc + "needs-left.service": "Requires=left.service of-left@1.service renamed.service\nAfter=left.service",
 		etc + "renamed.service":    "",
 		etc + "of-renamed.service": "PartOf=renamed.service",
 	} {
