@@ -26,6 +26,7 @@ var helpElsewhere = map[string]string{
 	"systemctl enable --now coordd-backup":   "e2e/machines TestGuide",
 	"locksmithctl service *":                 "e2e/machines TestServiceAndTimerRunOnce",
 	"systemctl enable *lock-*@*":             "e2e/machines TestServiceAndTimerRunOnce",
+	"systemctl disable --now lock-leader@*":  "e2e/machines TestServiceAndTimerRunOnce",
 	"systemctl stop lock-guard@scheduler":    "e2e/machines TestServiceAndTimerRunOnce",
 	"systemctl restart lock-restart@nginx":   "e2e/machines TestRestartLocks",
 }
