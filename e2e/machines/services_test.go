@@ -84,6 +84,8 @@ func TestServiceAndTimerRunOnce(t *testing.T) {
 	s.sh(s.a, "systemctl start lock-leader@scheduler")
 	s.awaitProblem("service_not_confined", "systemctl enable lock-leader@scheduler")
 	s.sh(s.a, "systemctl stop lock-leader@scheduler; rm -f /srv/shared/scheduler")
+	s.expect(s.sh(s.a, "! systemctl start scheduler"), "may be requested by dependency only")
+	s.sh(s.a, "locksmithctl service ungate scheduler")
 	s.sh(s.a, "systemctl enable --now scheduler") // as before the guide
 	s.awaitLine("scheduler", " a works")
 	s.sh(s.a, s.block("systemctl enable"))
