@@ -46,6 +46,7 @@ func TestRebootWaitsForTheEndOfTheBoot(t *testing.T) {
 		{"starting", time.Second, waits},
 		{"starting", 14 * time.Minute, waits},
 		{"starting", 15 * time.Minute, nil},
+		{"starting", 1000 * time.Hour, nil},
 		{"running", time.Second, nil},
 		{"degraded", time.Second, nil},
 	} {
@@ -54,10 +55,7 @@ func TestRebootWaitsForTheEndOfTheBoot(t *testing.T) {
 			if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {
 				t.Fatal(err)
 			}
-			m := cloudMachine{c.state, time.Duration(now.Nano()) - c.uptime}
-			if m.started <= 0 {
-				t.Skip("this kernel has not been up for that long")
-			}
+			m := cloudMachine{c.state, time.Duration(now.Nano()) - c.uptime} // on a young kernel it is negative, and wraps around
 
 			const path = "/org/freedesktop/systemd1"
 			conn := bustest.Start(t).Serve("org.freedesktop.systemd1", path, "org.freedesktop.systemd1.Manager", m)
