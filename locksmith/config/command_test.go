@@ -121,6 +121,8 @@ func TestCommandRunsAsWrittenOrIsRefused(t *testing.T) {
 		`[bash, --norc, -euo, pipefail, -c, systemctl, is-active, x]`: join,
 		`[bash, -c, -e, --, systemctl, is-active, x]`:                 join,
 		`[/usr/bin/env, -i, A=b, bash, -lc, systemctl, is-active, x]`: join,
+		`[sh, -c, echo drain a,b | nc lb 9]`:                          join,
+		`[su, -s, /bin/sh, -c, "drain now", -, app]`:                  "",
 		`[timeout, 5, busybox, sh, -c, systemctl, is-active, x]`:      join,
 
 		`[sh, -c, "! test -e /run/backup"]`:          "",

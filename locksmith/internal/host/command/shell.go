@@ -55,9 +55,13 @@ var shells = []string{"sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"}
 
 // CheckScript returns [ErrSplitScript] if a command gives a shell arguments that its script cannot read. The shell may follow
 // another program, such as env or timeout. One argument is allowed: it is the name of the script, for error messages.
+// One with a space is no name, but what YAML has split off at a comma.
 func CheckScript(argv []string) error {
 	for i, word := range argv {
 		if !slices.Contains(shells, filepath.Base(word)) {
+			continue
+		}
+		if i > 0 && slices.Contains([]string{"-s", "--shell"}, argv[i-1]) { // of su or runuser, whose own arguments follow
 			continue
 		}
 
@@ -65,7 +69,7 @@ func CheckScript(argv []string) error {
 		if strings.Contains(script, "$") {
 			return nil // what follows is for the script
 		}
-		if len(arguments) > 1 {
+		if len(strings.Fields(strings.Join(arguments, " "))) > 1 {
 			return ErrSplitScript
 		}
 	}
