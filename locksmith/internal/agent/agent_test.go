@@ -40,6 +40,8 @@ import (
 // simulated is a simulated machine. It calls did, if that is set, after each call that
 // has an effect.
 type simulated struct {
+	awaitedJobs string
+
 	boot        int
 	member      string // of the store
 	wanted      []string
@@ -111,6 +113,7 @@ func (m *simulated) ScheduledShutdown(context.Context) (time.Time, error) {
 }
 func (m *simulated) OtherShutdown(context.Context) (string, error) { return m.scheduled, nil }
 func (m *simulated) GoingDown(context.Context) (bool, error)       { return m.down, nil }
+func (m *simulated) AwaitedJobs(context.Context) string            { return m.awaitedJobs }
 func (m *simulated) UpdateWarnings(context.Context, string) reason.List {
 	return m.updateWarnings
 }

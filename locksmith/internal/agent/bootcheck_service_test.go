@@ -41,15 +41,22 @@ func TestRebootByHandThatLosesADaemonKeepsASlot(t *testing.T) {
 		"the shutdown had stopped it when the list was due": func(w *world, daemon *systemdtest.Unit) {
 			w.machine.down = true
 			daemon.Stop()
-			w.later(time.Hour)
+			w.later(3 * time.Hour)
 			w.machine.down = false
+			w.bootsWith(daemon.Fail)
+		},
+		"it was stopped for maintenance, which has restarted the agent": func(w *world, daemon *systemdtest.Unit) {
+			daemon.Stop()
+			w.restart()
+			w.later(time.Minute)
+			w.later(time.Hour)
 			w.bootsWith(daemon.Fail)
 		},
 		"the machine was unhealthy since it stopped": func(w *world, daemon *systemdtest.Unit) {
 			w.machine.sick = "the port is closed"
 			w.later(time.Minute)
 			daemon.Stop()
-			w.later(2 * time.Hour)
+			w.later(3 * time.Hour)
 			w.machine.sick = ""
 			w.bootsWith(daemon.Fail)
 		},
@@ -67,11 +74,11 @@ func TestRebootByHandThatLosesADaemonKeepsASlot(t *testing.T) {
 	}
 }
 
-func TestDaemonThatWasDownAnHourBeforeACrashBlocksNobody(t *testing.T) {
+func TestDaemonThatWasDownHoursBeforeACrashBlocksNobody(t *testing.T) {
 	inService(t, func(w *world, daemon *systemdtest.Unit) {
 		w.later(24 * time.Hour)
 		daemon.Fail()
-		w.later(time.Hour)
+		w.later(3 * time.Hour)
 		w.bootsWith(daemon.Fail)
 		w.returnsToService()
 	})
@@ -110,9 +117,6 @@ func TestRebootByHandIsJudgedIfMissingMachinesDoNotCount(t *testing.T) {
 	inService(t, func(w *world, daemon *systemdtest.Unit) {
 		w.setPolicy(func(p *slots.Policy) { p.IgnoreMissing = true })
 		w.bootsWith(daemon.Fail)
-		w.phases()
-
-		w.later(2 * w.health.Deadline)
 		w.keepsSlotFor(webIsDown)
 		w.unlock()
 		w.returnsToService()
@@ -127,7 +131,7 @@ func TestRebootUnderTheSlotOfAnotherProgramIsJudged(t *testing.T) {
 				slot := w.take("m1", "locksmithctl lock")
 				w.later(time.Minute)
 				daemon.Stop()
-				w.later(2 * time.Hour)
+				w.later(3 * time.Hour)
 				w.bootsWith(daemon.Stop)
 				w.later(untilUnlock)
 				w.later(time.Minute)

@@ -227,6 +227,8 @@ func TestDaemonThatIsSlowToStartAfterTheBoot(t *testing.T) {
 	beforeReboot(t, func(w *world, daemon *systemdtest.Unit) {
 		w.rebootsWith(func() { daemon.Activity = systemdtest.Starting })
 		w.keepsSlotFor(web + " has yet to keep running")
+		w.machine.awaitedJobs = "; systemd is waiting for rc-local.service"
+		w.keepsSlotFor("rc-local.service")
 
 		daemon.Run(w.now)
 		w.returnsToService()

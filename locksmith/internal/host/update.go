@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 
+	"github.com/coordd/coordd/locksmith/internal/host/boot"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/update"
@@ -31,6 +32,9 @@ func (h *Host) UpdateResult(ctx context.Context, unit string) (update.Result, er
 func (h *Host) UpdateWarnings(ctx context.Context, unit string) reason.List {
 	return warnings.OfUnit(ctx, unit)
 }
+
+// AwaitedJobs is [boot.AwaitedJobs].
+func (h *Host) AwaitedJobs(ctx context.Context) string { return boot.AwaitedJobs(ctx) }
 
 // Packages is [update.Packages].
 func (h *Host) Packages(ctx context.Context) ([]string, error) { return update.Packages(ctx) }

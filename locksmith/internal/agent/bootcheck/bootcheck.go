@@ -189,7 +189,8 @@ func (d *Daemons) Check(ctx context.Context, now time.Time, others error) error 
 	case others != nil:
 		return others
 	case len(pending) > 0:
-		return fmt.Errorf("%s has yet to keep running after %s (journalctl -u %s)", pending[0], d.event(), input.ShellWord(pending[0]))
+		return fmt.Errorf("%s has yet to keep running after %s (journalctl -u %s)%s",
+			pending[0], d.event(), input.ShellWord(pending[0]), d.Machine.AwaitedJobs(ctx))
 	}
 
 	if len(verdict.Left) > 0 {

@@ -19,6 +19,10 @@ const (
 	maxRefresh = time.Hour
 )
 
+// recentTime is how long a daemon stays on the list after it was last seen working. People stop a daemon for maintenance, and
+// reboot afterwards, so it must outlast one refresh.
+const recentTime = 2 * maxRefresh
+
 // Refresh is the step of a machine that is in service or unlocked. It ends the list of the last slot, and records what runs now. Later it replaces
 // that list only while the machine isSteady, because an unhealthy machine, or one under maintenance, may lack daemons.
 func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
@@ -54,6 +58,10 @@ func (d *Daemons) recordInService(ctx context.Context, now time.Time) error {
 	list, err := d.Journal.DaemonHost().Record(ctx, nil, now)
 	if err != nil {
 		return err
+	}
+
+	if earlier := &d.Journal.RebootList; earlier.BootID == d.BootID {
+		list = list.WithRecent(earlier.Daemons, now.Add(-recentTime))
 	}
 
 	// A shutdown may have stopped some daemons already.

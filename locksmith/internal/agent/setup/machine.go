@@ -40,6 +40,7 @@ type Machine interface {
 	// Hooks runs the programs before or after a reboot, each only if proceed is nil or returns nil.
 	Hooks(ctx context.Context, side string, variables map[string]string, proceed func() error) error
 	Health(ctx context.Context) (instances string, failed error) // runs the checks once
+	AwaitedJobs(ctx context.Context) string                      // the end of a message about a boot that has not ended, or ""
 
 	// These run the unit that updates the machine: see package update.
 	ResetUpdate(ctx context.Context, unit string) error

@@ -19,6 +19,8 @@ type Daemon struct {
 	IsWorker  bool      `json:"worker,omitempty"`  // systemd restarted it, or its socket started it for short runs
 	IsJob     bool      `json:"job,omitempty"`     // it has a timer
 	IsIdle    bool      `json:"idle,omitempty"`    // it waited for a connection, and Start leaves it so
+	// IsGenerated says that only a generator enabled it, as Debian's does for each PostgreSQL cluster that has its config file.
+	IsGenerated bool `json:"generated,omitempty"`
 	// File is its unit file or, if that is a link, the path by which it was enabled. It is empty if that is unknown.
 	File string `json:"file,omitempty"`
 	// KnowsLinks says that Boot takes runtime links into account. It is false in the lists of release 8 and earlier.

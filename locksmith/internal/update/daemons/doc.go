@@ -67,7 +67,7 @@
 // The same rules apply, except that no unit counts for being disabled. A daemon or socket that is down without having failed does
 // not count in these cases:
 //
-//   - The boot no longer asks for it, as after systemctl disable or set-default.
+//   - The boot no longer asks for it, as after systemctl disable or set-default. A link that a generator no longer makes is no excuse.
 //   - A negated condition skips it, or the socket or timer that starts it. Any other condition is no excuse, because it may be about
 //     a config file that is lost. After a daemon-reload, systemd no longer tells which one has failed. Then all must be negated,
 //     or the file of a ConditionPathExists=! must exist.

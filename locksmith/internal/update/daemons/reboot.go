@@ -42,6 +42,10 @@ func (m Machine) isMeantToStayOff(ctx context.Context, d *Daemon, c *systemd.Uni
 		return true, nil
 	}
 
+	if d.IsGenerated && !c.IsWanted() { // no operator has removed that link: the generator may miss a file, like a plain condition
+		return false, nil
+	}
+
 	isAskedFor, err := m.isAskedFor(ctx, c)
 	return !isAskedFor, err
 }

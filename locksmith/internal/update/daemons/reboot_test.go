@@ -52,6 +52,7 @@ func TestPlainRebootAndUpdateJudgeAUnitThatStaysOff(t *testing.T) {
 		counts       int
 	}{
 		"disabled":                      {boot: all(disable, stayDown), counts: inUpdates},
+		"its generator makes no link":   {before: func(n *night) { n.app.IsEnabledAtRuntime = true }, boot: all(disable, stayDown), counts: always},
 		"disabled, and runs":            {boot: disable, counts: inUpdates},
 		"disabled, started, and fails":  {boot: all(disable, breakApp), counts: always},
 		"disabled by its path":          {before: linkFile, boot: unlink, counts: inUpdates},
