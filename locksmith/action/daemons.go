@@ -8,7 +8,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
-	"github.com/coordd/coordd/locksmith/slots"
 )
 
 const recordTimeout = time.Minute // of the calls to systemd before the handover, and again of those after it
@@ -30,7 +29,7 @@ func (m *Machine) recordDaemons(ctx context.Context, p *pipeline.Pipeline) (save
 			return
 		}
 		if err == nil {
-			err = m.saveDaemons(ctx, machine, p.Slot(), list, now)
+			err = m.saveDaemons(ctx, machine, journal.RebootList{BootID: machine.BootID, Fence: p.Slot().Fence(), Daemons: list}, now)
 		}
 		if err != nil {
 			m.Warn("cannot record the running services, so check yourself that they are back after the reboot: " + err.Error())
@@ -38,14 +37,13 @@ func (m *Machine) recordDaemons(ctx context.Context, p *pipeline.Pipeline) (save
 	}
 }
 
-func (m *Machine) saveDaemons(ctx context.Context, machine daemons.Machine, slot *slots.Slot, list daemons.List, recordedAt time.Time) error {
+func (m *Machine) saveDaemons(ctx context.Context, machine daemons.Machine, list journal.RebootList, recordedAt time.Time) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 
-	list, err := machine.NoteHandover(ctx, list, recordedAt)
+	list.Daemons, err = machine.NoteHandover(ctx, list.Daemons, recordedAt)
 	if err != nil {
 		return err
 	}
-	left := journal.RebootList{BootID: machine.BootID, Fence: slot.Fence(), Daemons: list}
-	return journal.LeaveRebootList(m.StateDir, left, slot.Record.TakenBy != slots.TakenByAgent)
+	return journal.LeaveRebootList(m.StateDir, list)
 }

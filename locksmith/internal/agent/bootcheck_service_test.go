@@ -74,6 +74,37 @@ func TestRebootByHandThatLosesADaemonKeepsASlot(t *testing.T) {
 	}
 }
 
+func TestDaemonThatWentDownShortlyBeforeTheAgentsReboot(t *testing.T) {
+	t.Run("it fails in the boot", func(t *testing.T) {
+		inService(t, func(w *world, daemon *systemdtest.Unit) {
+			daemon.Fail()
+			w.rebootsWith(daemon.Fail)
+			w.keepsSlotFor(webIsDown)
+		})
+	})
+
+	t.Run("the drain is undone", func(t *testing.T) {
+		inService(t, func(w *world, daemon *systemdtest.Unit) {
+			daemon.Stop()
+			w.machine.wanted = []string{"a new kernel"}
+			w.stepUntil(Rebooting)
+			w.machine.wanted = nil
+			w.returnsToService()
+		})
+	})
+
+	t.Run("an operator has taken it from its generator", func(t *testing.T) {
+		inService(t, func(w *world, daemon *systemdtest.Unit) {
+			daemon.IsEnabledAtRuntime = true
+			w.later(time.Hour)
+			daemon.Stop()
+			daemon.WantedBy = nil
+			w.rebootsWith(daemon.Stop)
+			w.returnsToService()
+		})
+	})
+}
+
 func TestDaemonThatWasDownHoursBeforeACrashBlocksNobody(t *testing.T) {
 	inService(t, func(w *world, daemon *systemdtest.Unit) {
 		w.later(24 * time.Hour)
@@ -116,7 +147,7 @@ func TestUnlockRecordsWhatRunsBesideAFailingCheck(t *testing.T) {
 func TestRebootByHandIsJudgedIfMissingMachinesDoNotCount(t *testing.T) {
 	inService(t, func(w *world, daemon *systemdtest.Unit) {
 		w.setPolicy(func(p *slots.Policy) { p.IgnoreMissing = true })
-		w.bootsWith(daemon.Fail)
+		w.bootsWith(daemon.Stop)
 		w.keepsSlotFor(webIsDown)
 		w.unlock()
 		w.returnsToService()

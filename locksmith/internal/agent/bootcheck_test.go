@@ -523,7 +523,7 @@ func TestListThatACommandHasLeft(t *testing.T) {
 		testenv.Must(w, err)
 		testenv.Must(w, slot.SetPhase(w.Context(), slots.Rebooting, w.machine.bootID(), ""))
 		left := journal.RebootList{BootID: w.machine.bootID(), Fence: slot.Fence(), Daemons: list}
-		testenv.Must(w, journal.LeaveRebootList(statedir.Dir(w.state), left, slot.Record.TakenBy != slots.TakenByAgent))
+		testenv.Must(w, journal.LeaveRebootList(statedir.Dir(w.state), left))
 	}
 
 	t.Run("after a drain by hand under a lock", func(t *testing.T) {

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
@@ -145,8 +144,8 @@ func (a *Agent) takeLackingSlot(ctx context.Context, now time.Time) error {
 	switch {
 	case a.state == Failed:
 		return a.takeFailedSlot(ctx, now, a.why.String())
-	case slices.ContainsFunc(a.why, reason.Reason.NamesFailedUnit): // whatever the policy
-		r := a.recordWithoutSlot("a unit has failed in a boot without a slot")
+	case a.bootCheck.HasLostUnit(): // whatever the policy
+		r := a.recordWithoutSlot("a boot without a slot has lost a unit")
 		return a.unlessFull(a.InStore(ctx, func(ctx context.Context) error { return a.recordDown(ctx, r, now) }))
 	case a.why.Has(reason.Unhealthy):
 		return a.noteBootWithoutSlot(ctx, now)

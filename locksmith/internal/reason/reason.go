@@ -30,9 +30,6 @@ func Of(err error, fallback Code) Reason {
 
 func (r Reason) Error() string { return r.String() }
 
-// NamesFailedUnit reports whether a unit has failed or crashed since a reboot or an update. Other checks may fail during any boot.
-func (r Reason) NamesFailedUnit() bool { return r.Code == Unhealthy && r.Subject != "" }
-
 // List has several reasons, the most important first.
 type List []Reason
 

@@ -104,7 +104,7 @@ func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now
 // diagnoseLatent returns a problem that is not urgent, or not yet, or nil.
 func diagnoseLatent(group string, m *plan.Machine, now time.Time) *Problem {
 	switch {
-	case m.Holder != nil && slices.ContainsFunc(m.Reasons, reason.Reason.NamesFailedUnit):
+	case m.Holder != nil && slices.ContainsFunc(m.Reasons, namesFailedUnit): // other checks may fail during any boot
 		return machineProblem(MachineUnhealthy, m, lookAdvice(group, m.Name())...)
 	case m.Holder != nil:
 		return nil
@@ -121,6 +121,8 @@ func diagnoseLatent(group string, m *plan.Machine, now time.Time) *Problem {
 	}
 	return nil
 }
+
+func namesFailedUnit(r reason.Reason) bool { return r.Code == reason.Unhealthy && r.Subject != "" }
 
 // machineProblem returns a problem with the reasons that the plan gives for a machine.
 func machineProblem(code Code, m *plan.Machine, advice ...Advice) *Problem {

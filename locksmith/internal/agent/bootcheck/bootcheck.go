@@ -40,6 +40,7 @@ type Daemons struct {
 	Slot    func() *slots.Slot // that the machine has now, or nil
 
 	checkedAt                   time.Time
+	hasLostUnit                 bool      // at the last Check
 	inServiceSince, refreshedAt time.Time // see Refresh; zero after End
 }
 
@@ -52,19 +53,33 @@ func (d *Daemons) Record(ctx context.Context, now time.Time) (journal.RebootList
 	}
 
 	var earlier daemons.List
-	isBorrowed := d.Slot() != nil && d.Slot().Record.TakenBy != slots.TakenByAgent
-	if d.hasList() || isBorrowed { // the machine may be half drained, or drained by hand under 'locksmithctl lock'
+	if d.hasList() { // the machine may be half drained
 		earlier = d.Journal.RebootList.Daemons
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	list, err := d.Journal.DaemonHost().Record(ctx, earlier, now)
+	list, err := d.record(ctx, earlier, time.Time{}, now)
 	if systemd.IsInaccessible(err) {
 		d.Warn("cannot ask systemd, so only the health checks of the settings follow the reboot", err)
 		return journal.RebootList{}, nil
 	}
-	return journal.RebootList{BootID: d.BootID, Fence: d.fence(), Daemons: list}, err
+	list.Fence = d.fence()
+	return list, err
+}
+
+// record makes a list. It misses the daemons of the present list that worked after since, and are down by now.
+func (d *Daemons) record(ctx context.Context, earlier daemons.List, since, now time.Time) (list journal.RebootList, err error) {
+	list.BootID = d.BootID
+	if list.Daemons, err = d.Journal.DaemonHost().Record(ctx, earlier, now); err != nil {
+		return list, err
+	}
+
+	// The list of a slot that has ended has no say: an operator may have accepted its losses.
+	if present := &d.Journal.RebootList; present.InService || d.hasList() {
+		list.Missed, err = d.Journal.DaemonHost().Missed(ctx, list.Daemons, present.AfterBoot(), since)
+	}
+	return list, err
 }
 
 // Keep saves the list that Record has made at a time. It follows the handover, and precedes the hooks.
@@ -148,6 +163,9 @@ func (d *Daemons) RecoverFromRestore(ctx context.Context) error {
 // LacksSlot reports whether the machine must pass a list, and has had no slot for it that an operator could unlock.
 func (d *Daemons) LacksSlot() bool { return d.Group != nil && d.Slot() == nil && d.isDue() }
 
+// HasLostUnit reports whether the last [Daemons.Check] has found a unit of the list down.
+func (d *Daemons) HasLostUnit() bool { return d.hasLostUnit }
+
 // End drops the list. It is for a machine that has passed its checks.
 func (d *Daemons) End() {
 	d.Journal.RemoveRebootList()
@@ -181,6 +199,7 @@ func (d *Daemons) Check(ctx context.Context, now time.Time, others error) error 
 	}
 
 	failure := d.Journal.DaemonHost().Failure(ctx, verdict, func(name string) string { return d.explain(verdict, name) })
+	d.hasLostUnit = failure != nil
 	switch pending := verdict.Pending(); {
 	case failure != nil && others != nil:
 		return fmt.Errorf("%w; %w", others, failure)

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
@@ -55,13 +54,9 @@ func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
 func (d *Daemons) recordInService(ctx context.Context, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	list, err := d.Journal.DaemonHost().Record(ctx, nil, now)
+	list, err := d.record(ctx, nil, now.Add(-recentTime), now)
 	if err != nil {
 		return err
-	}
-
-	if earlier := &d.Journal.RebootList; earlier.BootID == d.BootID {
-		list = list.WithRecent(earlier.Daemons, now.Add(-recentTime))
 	}
 
 	// A shutdown may have stopped some daemons already.
@@ -69,5 +64,6 @@ func (d *Daemons) recordInService(ctx context.Context, now time.Time) error {
 	if err != nil || isGoingDown {
 		return err
 	}
-	return d.Journal.SetRebootList(journal.RebootList{BootID: d.BootID, InService: true, Daemons: list})
+	list.InService = true
+	return d.Journal.SetRebootList(list)
 }

@@ -17,12 +17,17 @@ type RebootList struct {
 	BootID  string       `json:"boot_id"` // in which it was recorded
 	Fence   int64        `json:"fence"`   // of the slot that it belongs to; 0: the machine reboots without one
 	Daemons daemons.List `json:"daemons"`
+	// Missed has the daemons that stopped or failed shortly before. They join the others at the next boot.
+	Missed daemons.List `json:"missed,omitempty"`
 	// InService says that no reboot was planned. Such a list counts only after the next boot.
 	InService bool `json:"in_service,omitempty"`
 }
 
 // Exists reports whether l is a list, which may be empty.
 func (l *RebootList) Exists() bool { return l.BootID != "" }
+
+// AfterBoot returns all daemons that the next boot must start.
+func (l *RebootList) AfterBoot() daemons.List { return l.Daemons.With(l.Missed) }
 
 func (l *RebootList) save(dir statedir.Dir) error {
 	text, err := json.Marshal(l)
@@ -56,11 +61,14 @@ func (j *Journal) loadRebootList() {
 		j.Warn("cannot read the list of services that ran before the reboot", err)
 		j.RebootList = RebootList{}
 	}
+	if list := &j.RebootList; list.BootID != j.BootID {
+		list.Daemons, list.Missed = list.AfterBoot(), nil
+	}
 }
 
 // LeaveRebootList saves the list of a command that reboots the machine, for the agent of the next boot. The agent's list stays if
-// only that one has the daemons which are down by now. isBorrowed says that the machine had the slot before the command.
-func LeaveRebootList(dir statedir.Dir, l RebootList, isBorrowed bool) error {
+// only that one has the daemons which are down by now.
+func LeaveRebootList(dir statedir.Dir, l RebootList) error {
 	var state State
 	var earlier RebootList
 	_, _ = dir.ReadJSON(machineFile, &state) // a damaged file is no reason to keep a list
@@ -68,9 +76,7 @@ func LeaveRebootList(dir statedir.Dir, l RebootList, isBorrowed bool) error {
 	switch {
 	case !earlier.Exists():
 	case earlier.InService:
-		if isBorrowed { // an operator may have drained the machine by hand
-			return nil
-		}
+		l.Missed = earlier.AfterBoot()
 	case earlier.Fence == 0: // the machine has yet to pass it
 		return nil
 	case earlier.Fence == l.Fence && state.Drained != "":

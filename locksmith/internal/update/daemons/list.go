@@ -31,22 +31,6 @@ func (l List) HasFailed() bool {
 // Has reports whether a service is on the list.
 func (l List) Has(name string) bool { return l.index(name) >= 0 }
 
-// WithRecent returns the list with the daemons of an earlier one that worked after a time, and are down by now.
-func (l List) WithRecent(earlier List, since time.Time) List {
-	for _, d := range earlier {
-		if !d.Counts() || d.RecordedAt.Before(since) {
-			continue
-		}
-
-		if i := l.index(d.Name); i < 0 {
-			l = append(l, d)
-		} else if !l[i].Counts() {
-			l[i] = d
-		}
-	}
-	return l
-}
-
 // NoteJudged notes that an operator is told of the daemons that fail after the installation. It reports whether the list has changed.
 func (l List) NoteJudged() (hasChanged bool) {
 	for i := range l {

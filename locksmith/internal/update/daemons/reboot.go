@@ -3,6 +3,7 @@ package daemons
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
@@ -14,6 +15,44 @@ import (
 func (m Machine) AfterPlainReboot() Machine {
 	m.isPlainReboot = true
 	return m
+}
+
+// Missed returns the daemons of an earlier list that worked after a time, are down in the current list, and are still enabled.
+// The next boot must start them, although they did not run up to it.
+func (m Machine) Missed(ctx context.Context, current, earlier List, since time.Time) (missed List, _ error) {
+	m = m.withSnapshot()
+
+	for _, d := range earlier {
+		wasWorking := d.Counts() && !d.RecordedAt.Before(since)
+		if !wasWorking || current.counts(d.Name) {
+			continue
+		}
+
+		c, err := m.read(ctx, d.Name)
+		if err != nil {
+			return nil, err
+		}
+		isEnabled, err := m.isEnabled(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		if isEnabled {
+			missed = append(missed, d)
+		}
+	}
+	return missed, nil
+}
+
+// With returns a list that also has those of the missed daemons that do not count in l.
+func (l List) With(missed List) List {
+	added := slices.DeleteFunc(slices.Clone(missed), func(d Daemon) bool { return l.counts(d.Name) })
+	kept := slices.DeleteFunc(slices.Clone(l), func(d Daemon) bool { return added.Has(d.Name) })
+	return append(kept, added...)
+}
+
+func (l List) counts(name string) bool {
+	i := l.index(name)
+	return i >= 0 && l[i].Counts()
 }
 
 // followsPlainReboot reports whether a plain reboot has happened since a daemon was recorded. A drain that was undone is none.
