@@ -68,7 +68,7 @@ func (d *Daemons) Record(ctx context.Context, now time.Time) (journal.RebootList
 	return list, err
 }
 
-// record makes a list. It misses the daemons of the present list that worked after since, and are down by now.
+// record makes a list. Its Missed has the daemons of the present list that worked after since, and are down by now.
 func (d *Daemons) record(ctx context.Context, earlier daemons.List, since, now time.Time) (list journal.RebootList, err error) {
 	list.BootID = d.BootID
 	if list.Daemons, err = d.Journal.DaemonHost().Record(ctx, earlier, now); err != nil {

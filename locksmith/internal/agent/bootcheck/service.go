@@ -22,8 +22,8 @@ const (
 // reboot afterwards, so it must outlast one refresh.
 const recentTime = 2 * maxRefresh
 
-// Refresh is the step of a machine that is in service or unlocked. It ends the list of the last slot, and records what runs now. Later it replaces
-// that list only while the machine isSteady, because an unhealthy machine, or one under maintenance, may lack daemons.
+// Refresh is the step of a machine that is in service or unlocked. It ends the list of the last slot, and records what runs now.
+// Later it replaces that list only while the machine isSteady: an unhealthy machine, or one under maintenance, may lack daemons.
 func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
 	if list := &d.Journal.RebootList; list.Exists() && !list.InService {
 		d.End()
