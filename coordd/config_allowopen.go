@@ -112,7 +112,8 @@ func (c *Config) admitOpenPorts(p *ports, data *storage.Storage, log *slog.Logge
 
 	// A repair by hand, or a start with Join before the network is up, may be on loopback. That must not forbid the next start.
 	mayBeInterim := c.ForceNewCluster || c.resolver != nil
-	if mayBeInterim && !slices.ContainsFunc(slices.Concat(p.clients, p.peers), isReachable) {
+	isInterim := mayBeInterim && !slices.ContainsFunc(slices.Concat(p.clients, p.peers), isReachable)
+	if isKnown && isInterim {
 		return nil
 	}
 

@@ -223,6 +223,7 @@ func TestLaterStartOpensNoPort(t *testing.T) {
 		"the client port leaves loopback": {starts{plain(), plain("client")}, false, true},
 		"the peer port leaves loopback":   {starts{plain(), plain("peer")}, false, true},
 		"it has returned to loopback":     {starts{allowed("client"), plain(), plain("client")}, false, true},
+		"its first start was forced":      {starts{forced, plain("client")}, false, true},
 		"certificates are dropped":        {starts{certified, plain("client")}, false, true},
 		"it was open before it had them":  {starts{allowed("client"), certified, plain("client")}, false, true},
 		"only the peer port was open":     {starts{allowed("peer"), plain("client", "peer")}, false, true},
