@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { isWrongPassword } from "./answers.js";
 import { ClosedError, Code, isRefusal, LostError, messageOf } from "./errors.js";
-import type { Hold } from "./hold.js";
+import { checkHeld, type GrantedHold, type Hold } from "./hold.js";
 import { MaxHold } from "./maxhold.js";
 import { passwordRetryMs } from "./password.js";
 import type { Participant, Session } from "./session.js";
@@ -278,7 +278,21 @@ export class Attempt implements Participant {
     this.held = { token, name: this.target.name };
     this.#revision = granted.create_revision;
     this.#releaseReports = releaseReports;
-    return { hold: { token, sortKey, slotTokens, signal: this.signal, releaseAsked: this.#asked.signal }, warnings };
+
+    const hold: GrantedHold = {
+      token,
+      sortKey,
+      slotTokens,
+      signal: this.signal,
+      releaseAsked: this.#asked.signal,
+      [checkHeld]: () => this.#checkHeld(),
+    };
+    return { hold, warnings };
+  }
+
+  #checkHeld(): void {
+    if (!this.isValid) throw this.ended.reason;
+    if (this.isReleasing) throw new ClosedError(`${this.target.name} was released`);
   }
 
   async #callAsHolder<T>(method: string, request: object, options: CallOptions): Promise<T> {

@@ -16,6 +16,15 @@ export interface Hold {
   readonly releaseAsked: AbortSignal;
 }
 
+/** The key of a method that only this package calls. Unlike an entry in a WeakMap, it survives `{ ...hold }`. */
+export const checkHeld = Symbol("checkHeld");
+
+/** A hold as a client makes it. */
+export interface GrantedHold extends Hold {
+  /** Throws if the hold is lost or released. Work that was only told to stop, as by a shutdown, still has it. */
+  [checkHeld](): void;
+}
+
 /** Runs while something is held. The hold is released when its promise settles. */
 export type Work<T> = (hold: Hold) => T | Promise<T>;
 

@@ -68,11 +68,17 @@ class Grant:
         return not self.interruption() and not self.finished.done()
 
     def check(self) -> None:
-        interruption = self.interruption()
+        self.check_held()
+        if interruption := self.interruption():
+            raise interruption
+
+    def check_held(self) -> None:
+        """Raise if the hold is lost or released. Work that was only told to stop, as by a shutdown, still has it."""
+        loss = self.attempt.loss()
         if self.finished.done():
             raise ClosedError(f"{self.attempt.name} was released")
-        if interruption:
-            raise interruption
+        if loss:
+            raise loss
 
     def finish(self) -> bool:
         """Say that the work has ended. Report whether this call has begun the release."""
