@@ -21,11 +21,10 @@ from ._core import Core
 from ._coroutines import coroutine_function
 from ._deadlock import enter_async_block
 from ._decorator import F, decorate
-from ._errors import BusyError, ClosedError, Error
+from ._errors import BusyError, Error
 from ._future import Future, on_this_loop, subscribed, suspend_on
 from ._grant import BaseHold, Grant, format_scheduled
 from ._holds import Actor, Blocks, CallSite, Use, calling_generator, current_actor
-from ._offloaded import watch_abandoned_work
 from ._owner import Owner, task_and_its_waiters
 from ._registry import acquisitions
 from ._request import Request, hold_limit
@@ -202,8 +201,6 @@ class AsyncBlock(BaseLock):
         cancelled = isinstance(error, asyncio.CancelledError)
         hold = self._holds.to_exit(entered, site)
         if isinstance(hold, AsyncHold):
-            if isinstance(reason, ClosedError):
-                hold._grant.background.append(watch_abandoned_work(hold._grant.scheduler))
             await hold._release(raise_loss=error is None, until=now() + CLEANUP_SECONDS if cancelled else math.inf)
         if reason and cancelled:
             raise reason from error
@@ -239,8 +236,8 @@ class AsyncLock(AsyncBlock):
       server whose lifespan it is.
     - Call hold.check in each round of a loop. Code can swallow a cancellation, as wait_for does before Python 3.12 when
       its result is ready.
-    - Cancellation does not stop asyncio.to_thread. Work on another thread must call hold.check before each step.
-      If close or shutdown has cancelled the block, the release waits for such work.
+    - Cancelling a block releases its hold, even if a thread that it has started still works, as in asyncio.to_thread.
+      So take the lock inside the function that runs on the thread, or fence the thread's writes.
     - The client logs a warning if a block outlives its task, or still runs two seconds after a loss.
     - A cancelled task leaves the queue, or releases its hold once its block has ended.
     - In Python 3.10, a block that is cancelled just as it loses its lock raises LostError, not CancelledError.

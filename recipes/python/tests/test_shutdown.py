@@ -136,6 +136,11 @@ class ShutdownTest(unittest.TestCase):
         self.client.lock(self.name).acquire().release()
 
 
+def work_until(began: threading.Event, may_end: threading.Event) -> None:
+    began.set()
+    may_end.wait()
+
+
 class AsyncShutdownTest(AsyncTest):
     async def test_leader_is_cancelled_only_after_its_job(self) -> None:
         async def job(hold: coordd.AsyncHold) -> None:
@@ -178,23 +183,42 @@ class AsyncShutdownTest(AsyncTest):
             await worker
         await self.assert_freed()
 
-    async def test_cancelled_job_keeps_its_lock_while_its_thread_works(self) -> None:
-        def work() -> None:
-            began.set()
-            may_end.wait()
+    async def test_leader_resigns_while_an_unrelated_thread_works(self) -> None:
+        async def lead() -> None:
+            async with self.client.lead(self.name):
+                leads.set()
+                await asyncio.Event().wait()
 
-        async def job(_hold: coordd.AsyncHold) -> None:
-            await asyncio.to_thread(work)
-
-        began, may_end = threading.Event(), threading.Event()
+        began, may_end, leads = threading.Event(), threading.Event(), asyncio.Event()
         self.addCleanup(may_end.set)
-        worker = asyncio.create_task(self.client.run_once(self.name, DUE, job))
+        request = asyncio.create_task(asyncio.to_thread(work_until, began, may_end))
+        await until(began.is_set)
+        request.cancel()
+
+        leader = asyncio.create_task(lead())
+        await leads.wait()
+        await self.client.close()
+        with self.assertRaises(coordd.ClosedError):
+            await leader
+        await self.use(self.connect().lead(self.name, wait=100))
+
+    async def test_cancellation_releases_a_lock_around_a_thread_but_not_one_inside_it(self) -> None:
+        def work() -> None:
+            with blocking.lock(self.name + " inside"):
+                work_until(began, may_end)
+
+        async def request() -> None:
+            async with self.client.lock(self.name):
+                await asyncio.to_thread(work)
+
+        blocking, began, may_end = connect(self), threading.Event(), threading.Event()
+        self.addCleanup(may_end.set)
+        task = asyncio.create_task(request())
         await until(began.is_set)
 
-        await self.client.shutdown(wait=0.1)
-        with self.assertRaises(coordd.ClosedError):
-            await worker
-        self.assertIsNone(await self.connect().lock(self.name).try_acquire())
+        task.cancel()
+        await self.assert_freed()
+        self.assertIsNone(await self.client.lock(self.name + " inside").try_acquire())
 
         may_end.set()
-        await self.assert_freed()
+        await self.use(self.client.lock(self.name + " inside", wait=100))
