@@ -13,6 +13,7 @@ from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import datetime, timezone
+from functools import partial
 from types import CodeType, FrameType
 from typing import Any
 from unittest import mock
@@ -57,10 +58,27 @@ def trace_steps(work: Callable[[], object], strike_at: Step | None = None) -> li
 kept_errors: list[BaseException] = []  # An error tracker keeps tracebacks, and so all their frames.
 
 
+def strike_in(method: str) -> None:
+    """Raise an exception at the start of the next call of a method of Lock."""
+
+    def trace(frame: FrameType, *_: object) -> None:
+        if frame.f_code.co_name == method and frame.f_globals["__name__"] == "coordd._client":
+            raise SoftTimeLimitError
+
+    sys.settrace(trace)
+
+
+def find_exits(lock: coordd.Lock) -> list[object]:
+    """Return the objects that stand for the lock's __exit__, as a memory profiler finds them."""
+    partials = (each for each in gc.get_objects() if type(each) is partial)
+    return [each for each in partials if getattr(each.func, "__self__", None) is lock]
+
+
 class InterruptionCase(unittest.TestCase):
     def setUp(self) -> None:
         self.client, self.other = connect(self), connect(self)
         self.addCleanup(kept_errors.clear)
+        self.addCleanup(sys.settrace, None)
 
         # Python ignores an exception in a finalizer, so no statement sees that one.
         report = sys.unraisablehook
@@ -91,14 +109,9 @@ class InterruptionTest(InterruptionCase):
         self.assert_free(names)
 
     def test_retry_of_the_same_lock_is_no_deadlock(self) -> None:
-        def skip_exit(frame: FrameType, *_: object) -> None:
-            if frame.f_code.co_name == "__exit__" and frame.f_globals["__name__"] == "coordd._client":
-                raise SoftTimeLimitError
-
         lock = self.client.lock(self.id())
-        self.addCleanup(sys.settrace, None)
         for _ in range(2):
-            sys.settrace(skip_exit)
+            strike_in("__exit__")
             with self.assertRaises(SoftTimeLimitError), lock:
                 pass
 
@@ -137,6 +150,49 @@ class InterruptionTest(InterruptionCase):
             gc.collect()
             time.sleep(3 * _STATEMENT_POLL_SECONDS)
             self.assertEqual([self.other.lock(name).try_acquire() for name in names], [None] * 4)
+
+    def test_stray_reference_releases_no_running_block(self) -> None:
+        lock = self.client.lock(self.id())
+        with lock as hold:
+            count = len(find_exits(lock))
+            self.assertGreater(count, 0)
+            for i in range(count):  # A snapshot that is being built or freed has only some of the objects.
+                snapshot = find_exits(lock)[i : i + 1]
+                time.sleep(3 * _STATEMENT_POLL_SECONDS)
+                snapshot.clear()
+                self.assertTrue(self.other.verify(hold.token, self.id()))
+
+    def test_stray_reference_only_delays_a_release(self) -> None:
+        lock = self.client.lock(self.id())
+        with self.assertRaises(SoftTimeLimitError), lock:
+            snapshot = find_exits(lock)
+            strike_in("__exit__")
+
+        self.assertIsNone(self.other.lock(self.id()).try_acquire())
+        snapshot.clear()
+        self.assert_free([self.id()])
+
+    def test_stray_reference_ties_no_hold_to_an_interrupted_statement(self) -> None:
+        lock = self.client.lock(self.id())
+        strike_in("__enter__")
+        with self.assertRaises(SoftTimeLimitError), lock:
+            pass
+
+        snapshot = find_exits(lock)
+        hold = lock.__enter__()
+        snapshot.clear()
+        time.sleep(3 * _STATEMENT_POLL_SECONDS)
+        self.assertTrue(self.other.verify(hold.token, self.id()))
+
+    def test_unreliable_counts_release_nothing(self) -> None:
+        with (
+            mock.patch("coordd._statement._COUNTS_ARE_RELIABLE", False),
+            mock.patch("sys.getrefcount", return_value=1),
+            self.client.lock(self.id()) as hold,
+        ):
+            time.sleep(3 * _STATEMENT_POLL_SECONDS)
+            self.assertTrue(self.other.verify(hold.token, self.id()))
+        self.assert_free([self.id()])
 
     def test_abandoned_generator_cleans_up_under_its_lock(self) -> None:
         def stream(_cycle: object) -> Iterator[None]:
