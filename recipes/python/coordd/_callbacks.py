@@ -1,7 +1,11 @@
 """Checks of the functions that callers pass. One that cannot run must fail before anything relies on it."""
 
 import inspect
+import sys
 from collections.abc import Callable
+
+if sys.version_info >= (3, 14):
+    from annotationlib import Format
 
 
 def check_callback(what: str, callback: Callable[..., object], arguments: int) -> None:
@@ -15,11 +19,18 @@ def check_callback(what: str, callback: Callable[..., object], arguments: int) -
 def check_arguments(what: str, callback: Callable[..., object], arguments: int) -> None:
     """Raise TypeError unless the function can be called with so many arguments."""
     try:
-        inspect.signature(callback, follow_wrapped=False).bind(*[None] * arguments)
+        _signature(callback).bind(*[None] * arguments)
     except ValueError:
         pass  # some built-in functions have no signature
     except TypeError as error:
         raise TypeError(f"{what} must take {arguments} argument(s): {error}") from None
+
+
+def _signature(callback: Callable[..., object]) -> inspect.Signature:
+    """Return the signature without evaluating the annotations, which may name what only a type checker imports."""
+    if sys.version_info >= (3, 14):
+        return inspect.signature(callback, follow_wrapped=False, annotation_format=Format.STRING)
+    return inspect.signature(callback, follow_wrapped=False)
 
 
 def check_result(what: str, result: object) -> None:
