@@ -64,7 +64,7 @@ func testManual(t *testing.T, py, node language) {
 	}{
 		{py, "manual.py", weekly, []string{"working with f1:"}},
 		{node, "manual.mjs", weekly, []string{"working with f1:"}},
-		{py, "readme.py", myapp, append(readme, "rebuilding")},
+		{py, "readme.py", myapp, append(readme, "reading", "rebuilding")},
 		{node, "readme.mjs", myapp, append(readme, "reporting")},
 	} {
 		path := "PATH=" + testenv.Bin(t) + ":" + os.Getenv("PATH")

@@ -95,6 +95,8 @@ class BaseClient(Generic[LockT]):
         It is not reentrant. After wait seconds it raises BusyError; None waits for ever. If the lock has not lasted to
         the end of the block, it raises LostError there, unless the block raises another error.
 
+        Holds with shared=True exclude only those without it. They wait behind an exclusive one that has asked first.
+
         max_hold seconds after the grant, the hold is lost. A tenth of ttl later, but at most a second, it is released
         even if the code still runs. That admits a second holder, so protect the data with fence_transaction or the
         token. None stands for the client's default, and math.inf for no limit.
