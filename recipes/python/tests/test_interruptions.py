@@ -187,8 +187,8 @@ class InterruptionTest(InterruptionCase):
     def test_unreliable_counts_release_nothing(self) -> None:
         with (
             mock.patch("coordd._statement._COUNTS_ARE_RELIABLE", False),
-            mock.patch("sys.getrefcount", return_value=1),
             self.client.lock(self.id()) as hold,
+            mock.patch("sys.getrefcount", return_value=1),
         ):
             time.sleep(3 * _STATEMENT_POLL_SECONDS)
             self.assertTrue(self.other.verify(hold.token, self.id()))
