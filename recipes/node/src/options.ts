@@ -31,8 +31,9 @@ export interface ClientOptions extends Access {
    */
   maxHoldMs?: number;
   /**
-   * Gets an event when a call begins to wait, gets its hold, or ends, as for metrics. Events come in order, and before
-   * the call settles. If the function throws or rejects, the client emits a warning and goes on. It is not awaited.
+   * Gets an event when a call begins to wait, gets its hold, or ends, as for metrics. The events of one call come in
+   * order, and before it settles. If the function throws or rejects, the client emits a warning and goes on. It is not
+   * awaited.
    */
   notify?: Notify;
 }

@@ -69,8 +69,11 @@ test("calls in the queue of the process are waiting only if they have to", async
 
   log.events = [];
   await Promise.all([1, 2, 3].map(() => client.lock(name, () => {})));
-  const turn = ["holding", "released"];
-  assert.deepEqual(log.states, ["waiting", "waiting", ...turn, ...turn, ...turn]);
+
+  // The answer to a release and the next grant come on two connections, so either can be first.
+  const others = log.states.filter((state) => state !== "released");
+  assert.deepEqual(others, ["waiting", "waiting", "holding", "holding", "holding"]);
+  assert.equal(log.states.length - others.length, 3);
 });
 
 test("a call without a grant says why", async ({ name }) => {
