@@ -31,6 +31,9 @@ type language struct {
 // freeLock is the one recipe that the etcd3 packages of both languages have too. Node's lock cannot wait for a holder.
 const freeLock = "free locks"
 
+// newNames is a free lock whose name is new in each call, as with a lock for each customer.
+const newNames = "new names"
+
 // languageSetups returns the rows of the recipes of Python and Node.
 func languageSetups() []setup {
 	common := []string{freeLock, "one lock", "one shared lock", "one semaphore", "free elections", "due jobs"}
@@ -45,6 +48,9 @@ func languageSetups() []setup {
 		prefix := "recipes: " + l.name + ", "
 		near = append(near, &workload{
 			Name: prefix + "a lone lock", measure: l.loneLock, etcd: never, targets: []target{alone(requests, 2), alone(twoPuts, 2)},
+		})
+		near = append(near, &workload{
+			Name: prefix + "a lone lock with a new name each time", measure: l.crowd(newNames, 1), etcd: never, targets: []target{alone(requests, 2)},
 		})
 		distant = append(distant, &workload{
 			Name: prefix + "a lone lock, 50 ms between the members", measure: l.distantLock, etcd: never, targets: []target{alone(twoPuts, 1.1)},

@@ -20,7 +20,7 @@ func testHelpers(t *testing.T, s *site, py, node language) {
 	testenv.Need(t, command(t, "", python, "-c", "import pytest").Run())
 	developer := stage{site: s, lock: t.Name()}
 	developer.hold(t)
-	installed := strings.TrimSpace(run(t, py.dir, py.interpreter, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))"))
+	installed := packagesOf(t, py.interpreter)
 	env := func(tmp string, argv ...string) []string {
 		return append([]string{
 			"env", "PATH=" + testenv.Bin(t) + ":" + os.Getenv("PATH"), "TMPDIR=" + tmp, "PYTHONPATH=" + installed,

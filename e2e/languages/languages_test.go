@@ -20,6 +20,9 @@ import (
 // python is Debian's, for which make clients installs pip and flit.
 const python = libraries.SystemPython
 
+// runtimesVariable may name a directory whose python3 and node run the libraries, instead of those of the system.
+const runtimesVariable = "E2E_RUNTIMES"
+
 func TestMain(m *testing.M) {
 	if task := os.Getenv(goTaskVariable); task != "" {
 		contendInGo(task)
@@ -65,6 +68,10 @@ func TestLibraries(t *testing.T) {
 		t.Parallel()
 		testRotation(t, libraries)
 	})
+	t.Run("reuse", func(t *testing.T) {
+		t.Parallel()
+		testReuse(t, libraries[0], libraries[1])
+	})
 	t.Run("blocked hub", func(t *testing.T) {
 		t.Parallel()
 		testBlockedHub(t, shared, libraries[0])
@@ -102,7 +109,29 @@ func install(t *testing.T) []language {
 	node := language{name: "Node", dir: installed.NodeDir, interpreter: "node", contender: "contender.mjs"}
 	testenv.Must(t, os.CopyFS(node.dir, os.DirFS(root+"/recipes/node/test")))
 	libraries.Compile(t, node.dir, "contender.mts")
+
+	if dir := os.Getenv(runtimesVariable); dir != "" {
+		py.interpreter = newPythonEnvironment(t, filepath.Join(dir, "python3"), installed.PythonPath)
+		node.interpreter = filepath.Join(dir, "node")
+	}
 	return []language{py, node}
+}
+
+// newPythonEnvironment makes a virtual environment with a copy of the packages in a directory, and returns its interpreter.
+func newPythonEnvironment(t *testing.T, base, packages string) string {
+	t.Helper()
+	dir := t.TempDir()
+	run(t, dir, base, "-m", "venv", "--without-pip", dir)
+
+	interpreter := filepath.Join(dir, "bin/python")
+	testenv.Must(t, os.CopyFS(packagesOf(t, interpreter), os.DirFS(packages)))
+	return interpreter
+}
+
+// packagesOf returns the directory in which a Python interpreter has its installed packages.
+func packagesOf(t *testing.T, interpreter string) string {
+	t.Helper()
+	return strings.TrimSpace(run(t, "", interpreter, "-c", "import sysconfig; print(sysconfig.get_path('purelib'))"))
 }
 
 // The manual builds the package with npm alone.
@@ -128,14 +157,21 @@ func testOwnTests(t *testing.T, s *site, py, node language) {
 		"env", "CREDENTIALS=" + s.credentials, "VECTORS=" + root + "/recipes/fence/vectors.json",
 		"FOLDERS=" + root + "/recipes/credentials/testdata/folders.json", "ANSWERS=" + root + "/e2e/languages/testdata/answers.json",
 	}
-	run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "discover")...)
 
-	libraries.Compile(t, node.dir, "using.test.mts")
-	run(t, node.dir, libraries.TSC(t), "--strict", "--module", "node20", "--lib", "es2022,dom", "--types", "", "--noEmit", "types.mts")
-	run(t, node.dir, append(env, node.interpreter, "--test",
-		"maxhold.test.cjs", "shutdown.test.cjs", "events.test.cjs", "using.test.mjs",
-		"fence.test.mjs", "client.test.cjs", "waiting.test.cjs", "folder.test.cjs", "transport.test.cjs", "password.test.cjs",
-		"sessions.test.cjs")...)
+	t.Run(py.name, func(t *testing.T) {
+		t.Log(run(t, py.dir, py.interpreter, "--version"))
+		run(t, py.dir, append(env, py.interpreter, "-W", "error", "-m", "unittest", "discover")...)
+	})
+
+	t.Run(node.name, func(t *testing.T) {
+		t.Log(run(t, node.dir, node.interpreter, "--version"))
+		libraries.Compile(t, node.dir, "using.test.mts")
+		run(t, node.dir, libraries.TSC(t), "--strict", "--module", "node20", "--lib", "es2022,dom", "--types", "", "--noEmit", "types.mts")
+		run(t, node.dir, append(env, node.interpreter, "--test",
+			"maxhold.test.cjs", "shutdown.test.cjs", "events.test.cjs", "using.test.mjs",
+			"fence.test.mjs", "client.test.cjs", "waiting.test.cjs", "folder.test.cjs", "transport.test.cjs", "password.test.cjs",
+			"sessions.test.cjs")...)
+	})
 }
 
 // command returns a process that ends with the test at the latest.

@@ -2,7 +2,7 @@
 //
 // The script connects, prints a line, and reads a number of seconds. For that time, each caller uses the recipe without
 // pauses. Then the script prints the duration of each operation, and its own CPU time. In the recipes "one ...", all
-// callers use the same name. In the others, each has its own.
+// callers use the same name. In "new names", each call has its own. In the others, each caller has its own.
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -21,8 +21,10 @@ const nothing = () => {};
 function coorddOperation() {
   const client = new Client({ endpoints, user, password, tls: { ca, cert, key } });
   let seconds = 0;
+  let calls = 0;
   return {
     "free locks": (name) => client.lock(name, nothing),
+    "new names": (name) => client.lock(`${name}-${calls++}`, nothing),
     "one lock": (name) => client.lock(name, nothing),
     "one shared lock": (name) => client.lock(name, { shared: true }, nothing),
     "one semaphore": (name) => client.semaphore(name, { limit: slots }, nothing),

@@ -2,7 +2,7 @@
 
 The script connects, prints a line, and reads a number of seconds. For that time, each caller uses the recipe without
 pauses. Then the script prints the duration of each operation, and its own CPU time. In the recipes "one ...", all
-callers use the same name. In the others, each has its own.
+callers use the same name. In "new names", each call has its own. In the others, each caller has its own.
 """
 
 import asyncio
@@ -47,13 +47,14 @@ def holding(lock: Callable[[str], AbstractContextManager[object]]) -> Operation:
 
 
 def coordd_operation() -> Operation:
-    client, seconds = coordd.Client(**options()), itertools.count(1)
+    client, seconds, calls = coordd.Client(**options()), itertools.count(1), itertools.count()
 
     def run_job(name: str) -> None:
         client.run_once(name, datetime.fromtimestamp(next(seconds), timezone.utc), lambda _: None)
 
     operations: dict[str, Operation] = {
         "free locks": holding(client.lock),
+        "new names": holding(lambda name: client.lock(f"{name}-{next(calls)}")),
         "one lock": holding(client.lock),
         "one shared lock": holding(lambda name: client.lock(name, shared=True)),
         "one semaphore": holding(lambda name: client.semaphore(name, limit=SLOTS)),

@@ -106,7 +106,7 @@ export class Acquisition implements Waiter, Holder {
       let needsNewSession = false; // even a single try gets that
       do {
         this.#interrupt.signal.throwIfAborted();
-        const session: Session = needsNewSession ? sessions.open(this.key) : sessions.pick(this.key);
+        const session: Session = needsNewSession ? sessions.open() : sessions.pick();
         const attempt = new Attempt(transport, session, this.target, this.#interrupt.signal);
         try {
           const hold = await this.#acquire(attempt);

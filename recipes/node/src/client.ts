@@ -60,10 +60,13 @@ const shutdownStopMs = 2000;
  *   noticed about a second later for each 128 names.
  * - With several endpoints, a wait of more than 0.5 s also polls a second member, so that a silent one does not delay
  *   the grant. If a client waits for more than 32 names, some or all of them poll only one member.
- * - A free lock costs two calls and two commits. For up to a quarter of the TTL, its session then serves the next lock
- *   of the same name. Opening and closing a session cost a call and a commit each.
+ * - A free lock costs two calls and two commits. For up to a quarter of the TTL, its session then serves the next hold
+ *   of any name. Opening and closing a session cost a call and a commit each.
+ * - A session serves at most 64 holds. Each leaves a key in the store until the session ends, and
+ *   `coordctl limit --keys` counts those keys.
  * - While a client has 16 sessions, further holds and waiters share sessions in groups of 32. Breaking a lock ends only
- *   that hold. Revoking a lease, or the user's permission for a name that the session has had, ends all its holds.
+ *   that hold.
+ * - Revoking a session's lease, or the user's permission for any name that the session has served, ends all its holds.
  * - If no member answers a release, the call warns and returns its result. The client keeps trying until it is closed
  *   or the process ends. After that, others wait for the TTL.
  */

@@ -3,8 +3,8 @@
 // But a session that is not shared becomes idle if the cluster has recorded the release of each attempt. It holds
 // nothing, and no late call can change that. It is never renewed: it ends when its renewal is due.
 //
-// The next attempt at the same recipe and name gets an idle session, and no other does. Released attempts leave keys on
-// the lease, which would tie a hold to the permissions and the limits of other names.
+// Until then it serves the next attempt, whatever its name. Each released attempt leaves a key on the lease, so a session
+// takes a limited number of attempts, and the cluster renews it only while the user may write all of their names.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Connections, Reply } from "./connections.js";
@@ -67,19 +67,16 @@ export class Sessions {
     private readonly options: SessionOptions,
   ) {}
 
-  /** Returns the session for a new attempt, which must join it at once. The key stands for its recipe and name. */
-  pick(key: string): Session {
-    for (const session of this.#live) if (session.serves(key) && session.hasRoom()) return session;
-    return this.open(key);
+  /** Returns the session for a new attempt, which must join it at once. */
+  pick(): Session {
+    for (const session of this.#live) if (session.hasRoom()) return session;
+    return this.open();
   }
 
   /** Is `pick` with a new session. */
-  open(key: string): Session {
-    // Idle sessions are no reason to share one.
-    if (this.#live.size >= maxUnsharedSessions) for (const session of this.#live) void session.closeIfIdle();
-
+  open(): Session {
     const capacity = this.#live.size < maxUnsharedSessions ? 1 : attemptsPerSharedSession;
-    const session = new Session(this.transport, this.options, capacity, key);
+    const session = new Session(this.transport, this.options, capacity);
     this.#live.add(session);
     session.ended.addEventListener("abort", () => this.#live.delete(session));
     return session;
@@ -115,7 +112,6 @@ export class Session {
     private readonly transport: Transport,
     readonly options: SessionOptions,
     private readonly capacity: number,
-    private readonly firstKey: string,
   ) {
     this.#mayIdle = capacity === 1;
     this.#connections = transport.reserve();
@@ -133,10 +129,6 @@ export class Session {
 
   get isIdle(): boolean {
     return this.#participants.size === 0 && !this.ended.aborted;
-  }
-
-  serves(key: string): boolean {
-    return this.capacity > 1 || key === this.firstKey;
   }
 
   hasRoom(): boolean {
@@ -184,7 +176,7 @@ export class Session {
   /**
    * Removes an attempt. The last one closes the session, unless that becomes idle; any other calls `release`. What the
    * cluster does not confirm is repeated in the background: renewals would keep the lock, and after an outage each
-   * lease gets its TTL again. Returns whether nothing is left to repeat.
+   * lease gets its TTL again. Returns whether the cluster has confirmed the end of the attempt.
    */
   async leave(participant: Participant, timeoutMs: number, release: Release): Promise<boolean> {
     this.#participants.delete(participant);
@@ -196,11 +188,18 @@ export class Session {
     }
 
     if (isLast) this.#shut();
-    const end: Release = async (ms) => (isLast ? this.#close(ms) : this.#participants.size === 0 || release(ms));
-    if (!this.id || (await end(timeoutMs))) return true;
-    this.retire();
-    void this.#repeat(end);
-    return false;
+    const end = async (ms: number): Promise<Ending> => {
+      if (isLast) return this.#close(ms);
+      return this.#participants.size === 0 || (await release(ms)) ? "confirmed" : "pending";
+    };
+    if (!this.id) return true;
+
+    const ending = await end(timeoutMs);
+    if (ending === "pending") {
+      this.retire();
+      void this.#repeat(end);
+    }
+    return ending === "confirmed";
   }
 
   /** Ends an idle session with one try. */
@@ -220,17 +219,20 @@ export class Session {
     this.#hasConnections = false;
   }
 
-  async #repeat(release: Release): Promise<void> {
+  async #repeat(end: (timeoutMs: number) => Promise<Ending>): Promise<void> {
     do {
       await sleep(releaseRetryMs, undefined, { ref: false }); // the process may exit here
-    } while (!(this.transport.closed && this.ended.aborted) && !(await release(this.options.timeoutMs)));
+    } while (!(this.transport.closed && this.ended.aborted) && (await end(this.options.timeoutMs)) === "pending");
   }
 
-  #close(timeoutMs: number): Promise<boolean> {
-    return this.transport.limited("finish", "sessions/close", { session: this.id }, { timeoutMs }).then(
-      () => true,
-      (error) => !(error instanceof UnavailableError || this.transport.passwordGrace.mayPass(error)),
-    );
+  async #close(timeoutMs: number): Promise<Ending> {
+    try {
+      await this.transport.limited("finish", "sessions/close", { session: this.id }, { timeoutMs });
+      return "confirmed";
+    } catch (error) {
+      const mayPass = error instanceof UnavailableError || this.transport.passwordGrace.mayPass(error);
+      return mayPass ? "pending" : "refused";
+    }
   }
 
   async #open(): Promise<void> {
@@ -325,6 +327,9 @@ export class Session {
     for (const participant of this.#participants) participant.lose(why);
   }
 }
+
+/** What came of a call that ends an attempt. A pending one is repeated. After a refusal, the lease has to expire. */
+type Ending = "confirmed" | "pending" | "refused";
 
 /** Ends an attempt in the cluster, and returns whether that is confirmed. */
 type Release = (timeoutMs: number) => Promise<boolean>;

@@ -34,31 +34,29 @@ test("a free lock is two calls, and close ends the idle session", async (t) => {
   assert.deepEqual(calls, ["open", "acquire", "release", "acquire", "release", "close"]);
 });
 
-test("an idle session serves only the same recipe and name", async (t) => {
+test("an idle session serves any recipe and name", async (t) => {
   const paths = [];
   const note = ({ request }) => paths.push(request.path.split("/").pop());
   subscribe("http.client.request.start", note);
   t.after(() => unsubscribe("http.client.request.start", note));
 
   const client = connect();
-  for (let round = 0; round < 2; round++) {
-    await client.lock(t.name, nothing);
-    await client.lock(`${t.name} other`, nothing);
-    await client.semaphore(`${t.name} slots`, { limit: 1 }, nothing);
-    await client.lead(`${t.name} leader`, "v", nothing);
-  }
+  await client.lock(t.name, nothing);
+  await client.lock(`${t.name} 2`, nothing);
+  await client.semaphore(`${t.name} 3`, { limit: 1 }, nothing);
+  await client.lead(`${t.name} 4`, "v", nothing);
   await client.close();
 
   const count = (call) => paths.filter((path) => path === call).length;
-  assert.deepEqual(["open", "renew", "release", "close"].map(count), [4, 0, 8, 4]);
+  assert.deepEqual(["open", "renew", "release", "close"].map(count), [1, 0, 4, 1]);
 });
 
-test("idle sessions of many names do not pile up", async (t) => {
+test("a session ends after 64 holds", async (t) => {
   const { client, calls } = await connectToReporting(t);
-  for (let i = 0; i < 40; i++) await client.lock(`order ${i}`, nothing);
+  for (let i = 0; i < 65; i++) await client.lock(`order ${i}`, nothing);
 
-  const count = (call) => calls.filter((method) => method === call).length;
-  assert.deepEqual(["open", "close"].map(count), [40, 32]);
+  const hold = ["acquire", "release"];
+  assert.deepEqual(calls, ["open", ...Array(64).fill(hold).flat(), "close", "open", ...hold]);
 });
 
 test("an idle session lets the process exit", async ({ name }) => {

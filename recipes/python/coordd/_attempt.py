@@ -21,7 +21,7 @@ class Attempt(Claim):
     session: Session  # join or open sets it.
 
     def __init__(self, runtime: Runtime, request: Request) -> None:
-        super().__init__(request.name, request.kind)
+        super().__init__(request.name)
         self.closed: Future[None] = Future()
         self.needs_new_session = False  # Its first call was refused, and the idle session may be the cause.
         self.release_reports = False  # The answer to its release will say whether the hold has lasted.

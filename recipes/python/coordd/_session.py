@@ -6,8 +6,8 @@ session. But a busy machine cannot renew a thousand sessions in time. So a clien
 A session that is not shared is idle if the cluster has recorded the release of each of its claims. It holds nothing,
 and no late call can change that. It is never renewed: it ends when its renewal is due.
 
-The next claim of the same recipe and name gets an idle session, and no other does. Released claims leave keys on the
-lease, which would tie a hold to the permissions and the limits of other names.
+Until then it serves the next claim, whatever its name. Each released claim leaves a key on the lease, so a session
+takes a limited number of claims, and the cluster renews it only while the user may write all of their names.
 """
 
 from __future__ import annotations
@@ -56,7 +56,6 @@ class Claim:
     """A wait or hold, as its session knows it."""
 
     name: str
-    kind: str
     fields: JSON = field(default_factory=dict)  # They name it in calls to the cluster.
     token: str = ""  # It is set at the grant.
     expires: float = math.inf  # The hold is lost at this time, because of max_hold.
@@ -73,13 +72,12 @@ class Session:
     Any thread may use it, but the Standby only its attributes, holds, is_overdue and renew_quietly.
     """
 
-    def __init__(self, runtime: Runtime, since: float, claim: Claim, *, shared: bool) -> None:
+    def __init__(self, runtime: Runtime, since: float, *, shared: bool) -> None:
         """Open a session with a blocking call."""
         options = runtime.options
         opened, sent = runtime.starts.call("sessions/open", {"ttl_seconds": options.ttl}, options.timeout, since)
         self.id: str = opened["session"]
         self.shared = shared
-        self._purpose = claim.kind, claim.name
         self.grace = min(options.ttl / 10, _MAX_GRACE_SECONDS)  # Holders have this long to stop before the lease ends.
         self.suspect = False  # A call was aborted, so the session may have ended.
         self.claims: set[Claim] = set()  # Only Sessions changes claims, claims_ever and may_idle.
@@ -95,9 +93,6 @@ class Session:
         self._validity = self._validity_of(opened)
         self.deadline: float = sent + self._validity  # Only a renewal that ends before it can move it.
         runtime.scheduler.spawn(self._run)
-
-    def serves(self, claim: Claim) -> bool:
-        return self.shared or self._purpose == (claim.kind, claim.name)
 
     def has_room(self) -> bool:
         full = len(self.claims) >= _MAX_CLAIMS or self.claims_ever >= _MAX_CLAIMS_EVER
@@ -255,18 +250,14 @@ class Sessions:
         """Give a claim to an open session, if one has room."""
         with self._lock:
             for session in self._open:
-                if session.serves(claim) and session.has_room():
+                if session.has_room():
                     claim.follows_idle_time = not session.claims
                     return self._add(session, claim)
         return None
 
     def open(self, claim: Claim, since: float) -> Session:
         """Open a session for a claim, with a blocking call."""
-        if len(self._open) >= _MAX_UNSHARED_SESSIONS:  # Idle sessions are no reason to share one.
-            for other in self.all():
-                self.end_if_idle(other)
-
-        session = Session(self._runtime, since, claim, shared=len(self._open) >= _MAX_UNSHARED_SESSIONS)
+        session = Session(self._runtime, since, shared=len(self._open) >= _MAX_UNSHARED_SESSIONS)
         with self._lock:
             self._open.add(session)
             if self._standby:

@@ -19,17 +19,20 @@ class IdleSessionTest(AsyncTest):
         await self.client.close()
         self.assertEqual(self.network.answered, [OPEN, *[ACQUIRE, RELEASE] * 2, CLOSE])
 
-    async def test_idle_session_serves_only_the_same_recipe_and_name(self) -> None:
-        for _ in range(2):
-            await self.use(self.client.lock(self.name))
-            await self.use(self.client.lock(self.name + " other"))
-            await self.use(self.client.semaphore(self.name + " slots", limit=1))
-        self.assertEqual(self.network.answered, [*[OPEN, ACQUIRE, RELEASE] * 3, *[ACQUIRE, RELEASE] * 3])
+    async def test_idle_session_serves_any_recipe_and_name(self) -> None:
+        await self.use(self.client.lock(self.name))
+        await self.use(self.client.lock(f"{self.name} 2"))
+        await self.use(self.client.semaphore(f"{self.name} 3", limit=1))
+        await self.use(self.client.lead(f"{self.name} 4"))
+        self.assertEqual(self.network.answered, [OPEN, *[ACQUIRE, RELEASE] * 4])
 
-    async def test_idle_sessions_of_many_names_do_not_pile_up(self) -> None:
-        for i in range(20):
+    async def test_session_ends_after_64_holds(self) -> None:
+        for i in range(64):
             await self.use(self.client.lock(f"{self.name} {i}"))
-        await until(lambda: self.network.answered.count(CLOSE) >= 15)
+        await until(lambda: CLOSE in self.network.answered)
+
+        await self.use(self.client.lock(self.name))
+        self.assertEqual(self.network.answered, [OPEN, *[ACQUIRE, RELEASE] * 64, CLOSE, OPEN, ACQUIRE, RELEASE])
 
     def test_end_of_a_blocking_client_closes_its_idle_session(self) -> None:
         for end in coordd.Client.close, coordd.Client.shutdown:
