@@ -32,6 +32,8 @@ install_conda() {
     kubernetes) packages=(kubernetes-server=1.34.3 kubernetes-client=1.34.3 docker-compose=5.5.1) ;;
     kubernetes-node) packages=(kubernetes-node=1.34.3) ;;
     mysql) packages=(mysql-server=9.6.0) ;;
+    oldest-runtimes) packages=(python=3.10.22 nodejs=20.20.2) ;;
+    newest-runtimes) packages=(python=3.14.8 nodejs=26.10.0) ;;
     seaweedfs) packages=(seaweedfs=4.18) ;;
     golangci-lint) packages=("$1=$(pinned .ci/golangci-lint/go.mod github.com/golangci/golangci-lint/v2)") ;;
     buf) packages=("$1=$(pinned .ci/tools/go.mod github.com/bufbuild/buf)") ;;

@@ -4,7 +4,7 @@
 
 # Stages begin in this order, so the long ones come first.
 default_stages=(lint long race machines quick manual cluster compatibility libraries)
-other_stages=(simulation agent nights ansible second-day mutants systemd store faults conformance kubernetes databases frameworks browser race-rest newest-grpc release)
+other_stages=(simulation agent nights ansible second-day mutants systemd store faults conformance kubernetes databases frameworks runtimes browser race-rest newest-grpc release)
 
 # The directories whose long tests a stage runs. The stage long has all others, and so each new package.
 declare -A directories=(
@@ -58,6 +58,7 @@ declare -A needs=(
     alembic python3-django python3-mysqldb python3-psycopg python3-psycopg2 python3-pymysql python3-sqlalchemy'
   [frameworks]="make:build $libraries make:e2e/frameworks/node_modules redis-server
     python3-celery python3-django python3-fastapi python3-gunicorn python3-pytest python3-redis python3-uvicorn"
+  [runtimes]="make:build $libraries conda:oldest-runtimes conda:newest-runtimes"
   [browser]='make:build make:e2e/browser/node_modules chromium strace'
   [race-rest]="make:peers $host_tools gcc libc6-dev mount strace"
   [newest-grpc]=''
@@ -125,6 +126,13 @@ run_stage() {
     mutants) # The first command takes seconds, and names each mutant that no longer fits the code.
       go test -timeout 5m -tags mutants -run TestEveryMutantFits ./e2e/mutants &&
         make --assume-old=peers mutants
+      ;;
+    runtimes)
+      local age code=0
+      for age in oldest newest; do
+        echo ./e2e/languages | E2E_RUNTIMES="$PWD/bin/$age-runtimes/bin" test_packages test-long RUN='^TestLibraries$/own_tests' || code=1
+      done
+      return $code
       ;;
     newest-grpc) .ci/newest-grpc ;;
     systemd) make --keep-going --assume-old=build test-systemd ;;
