@@ -33,16 +33,27 @@ func needPackage(t *testing.T, name string) string {
 	return dir
 }
 
-// probeNode makes the example take its client from probe.mjs, and gives its shutdown time for a busy machine.
-func probeNode(t *testing.T, a *app) {
+// stopWaits finds the times for which an example waits after pm2's signal: for its server, and in shutdown.
+var stopWaits = regexp.MustCompile(`(closed, sleep\(|shutdown\(\{ waitMs: )([\d_]+)`)
+
+// patientWaitMs replaces those times, so that work can finish on a busy machine.
+const patientWaitMs = "100_000"
+
+// longestStopMs returns how long the example can run after pm2's signal.
+func longestStopMs(t *testing.T, a *app) int {
 	t.Helper()
-	a.edit(t, `from "coordd";`, `from "coordd"; import * as probe from "./probe.mjs";`)
-	a.edit(t, "new Client(", "probe.client(")
-	a.edit(t, "shutdown({ waitMs: 10_000 })", "shutdown({ waitMs: 100_000 })")
+	total := 2000 // shutdown then waits for the releases
+	for _, wait := range stopWaits.FindAllStringSubmatch(a.example.Code, -1) {
+		ms, err := strconv.Atoi(strings.ReplaceAll(wait[2], "_", ""))
+		testenv.Must(t, err)
+		total += ms
+	}
+	return total
 }
 
-// startPM2 starts the example with the README's command, whose kill timeout it stretches like the shutdown.
-func startPM2(t *testing.T, a *app) (reload func()) {
+// startPM2 starts the example with the README's command, and with the client of probe.mjs. Each of the example's stopWaits
+// becomes waitMs, and the kill timeout is stretched to cover patientWaitMs.
+func startPM2(t *testing.T, a *app, framework, waitMs string) (reload func()) {
 	t.Helper()
 	readme := harness.ReadFile(t, filepath.Join(testenv.Root(t), libraries.NodeReadme))
 	command := regexp.MustCompile("`pm2 (start " + a.example.File + `[^\n]*? --kill-timeout) (\d+)`).FindStringSubmatch(string(readme))
@@ -51,10 +62,14 @@ func startPM2(t *testing.T, a *app) (reload func()) {
 	}
 	killTimeoutMs, err := strconv.Atoi(command[2])
 	testenv.Must(t, err)
-	const longestShutdownMs = 10_000 + 2000 // waitMs, and the time for the releases
-	if killTimeoutMs <= longestShutdownMs {
-		t.Errorf("the kill timeout is %d ms, but a shutdown can take %d ms", killTimeoutMs, longestShutdownMs)
+	if stopMs := longestStopMs(t, a); killTimeoutMs <= stopMs {
+		t.Errorf("the kill timeout is %d ms, but the example can take %d ms to stop", killTimeoutMs, stopMs)
 	}
+
+	a.edit(t, `from "coordd";`, `from "coordd"; import * as probe from "./probe.mjs";`)
+	a.edit(t, "new Client(", "probe.client(")
+	a.example.Code = stopWaits.ReplaceAllString(a.example.Code, "${1}"+waitMs)
+	a.write(t, framework)
 
 	// The variables turn off the two version checks and the link to pm2's hosted service.
 	a.env = append(a.env, "PM2_HOME="+a.path("pm2"), "PM2_DISCRETE_MODE=true", "PM2_DISABLE_VERSION_CHECK=true", "PM2_NO_INTERACTION=true")
@@ -73,52 +88,70 @@ func startPM2(t *testing.T, a *app) (reload func()) {
 	}
 }
 
-// startExpress returns when the example runs under pm2, with this value of maxHoldMs.
-func startExpress(t *testing.T, a *app, maxHoldMs string) (address string, reload func()) {
+// startExpress returns when the example runs under pm2, with this value of maxHoldMs. waitMs is that of startPM2.
+func startExpress(t *testing.T, a *app, maxHoldMs, waitMs string) (address string, reload func()) {
 	t.Helper()
 	address = harness.FreeAddress(t)
 	host, port, err := net.SplitHostPort(address)
 	testenv.Must(t, err)
 
-	probeNode(t, a)
+	a.edit(t, "{ charge }", "{ authenticate, charge }")
+	a.edit(t, "app.post(", "app.use(authenticate).post(")
 	a.edit(t, "listen(3000)", fmt.Sprintf("listen(%s, %q)", port, host))
 	a.edit(t, "maxHoldMs: 60_000", "maxHoldMs: "+maxHoldMs)
-	a.write(t, "express")
 	testenv.Must(t, os.Symlink(needPackage(t, "express"), a.path("node_modules/express")))
 
-	reload = startPM2(t, a)
+	reload = startPM2(t, a, "express", waitMs)
 	a.await(t, 2, "started")
 	return address, reload
 }
 
 func testExpressHandlerThatHangs(t *testing.T, a *app) {
-	address, _ := startExpress(t, a, "2000")
+	address, reload := startExpress(t, a, "2000", "100")
 	send(t, address, payOrder)
 	a.await(t, 1, "holding orders/7")
 	a.awaitNoHolder(t, "a handler that hangs keeps its lock")
+
+	// The request is still open, so the server never closes.
+	reload()
+	wantExits(t, a)
+}
+
+// wantExits checks that both processes from before a reload have exited before pm2 would have killed them.
+func wantExits(t *testing.T, a *app) {
+	t.Helper()
+	if n := a.count(t, "exited"); n != 2 {
+		t.Errorf("%d of 2 processes have exited by themselves", n)
+	}
 }
 
 func testExpress(t *testing.T, a *app) {
-	address, reload := startExpress(t, a, "600_000")
+	address, reload := startExpress(t, a, "600_000", patientWaitMs)
 	checkPayRoute(t, a, address)
 
-	// These orders are charged only after the shutdown has begun. One of their clients does not wait for that.
-	staying, leaving := send(t, address, "POST /orders/slow1/pay"), send(t, address, "POST /orders/slow2/pay")
+	// These orders are charged only after the signal. One client leaves, and its order outlasts the server.
+	staying, leaving := send(t, address, "POST /orders/slow1/pay"), send(t, address, "POST /orders/slow-abandoned/pay")
 	keptAlive := make(chan error, 1)
 	go func() { keptAlive <- payTwiceOnOneConnection(address) }()
 	a.await(t, 3, "charging slowly")
 	leaving.Close()
+
+	// This order is accepted before the signal, and asks for its lock after it.
+	late := send(t, address, "POST /orders/late/pay")
+	a.await(t, 1, "authenticating slowly")
 	reload()
 
-	testenv.Must(t, <-keptAlive)
+	wantStatus(t, late, http.StatusOK)
 	wantStatus(t, staying, http.StatusOK)
-	a.await(t, 3, "charged slowly")
+	testenv.Must(t, <-keptAlive)
+	wantExits(t, a)
+	a.await(t, 4, "charged slowly")
 	a.awaitNoHolder(t, "the reload has left a lock")
 	wantStatus(t, send(t, address, payOrder), http.StatusOK)
 }
 
-// payTwiceOnOneConnection acts like a proxy whose connection is busy when the shutdown begins. The server must finish the first
-// request, and close the connection with its refusal of the second. Otherwise it would refuse requests until pm2 kills it.
+// payTwiceOnOneConnection acts like a proxy whose connection is busy when the signal comes. The server must serve both requests,
+// and close the connection with the second. Otherwise the proxy would keep it from closing.
 func payTwiceOnOneConnection(address string) error {
 	conn, err := net.DialTimeout("tcp", address, harness.Timeout)
 	if err != nil {
@@ -130,8 +163,8 @@ func payTwiceOnOneConnection(address string) error {
 	}
 
 	reader := bufio.NewReader(conn)
-	for _, want := range []int{http.StatusOK, http.StatusServiceUnavailable} {
-		if _, err := io.WriteString(conn, "POST /orders/slow3/pay HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n"); err != nil {
+	for range 2 {
+		if _, err := io.WriteString(conn, "POST /orders/slow2/pay HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n"); err != nil {
 			return err
 		}
 		response, err := http.ReadResponse(reader, nil)
@@ -142,22 +175,19 @@ func payTwiceOnOneConnection(address string) error {
 			return err
 		}
 
-		if response.StatusCode != want {
-			return fmt.Errorf("a response on a keep-alive connection has the status %d, want %d", response.StatusCode, want)
+		if response.StatusCode != http.StatusOK {
+			return fmt.Errorf("a response on a keep-alive connection has the status %d", response.StatusCode)
 		}
 		if response.Close {
 			return nil
 		}
 	}
-	return errors.New("a server that shuts down refuses a request, but keeps its connection alive")
+	return errors.New("a server that is closing keeps a connection alive")
 }
 
 func testPM2Worker(t *testing.T, a *app) {
-	probeNode(t, a)
 	a.edit(t, "3_600_000", strconv.FormatInt(longPeriod().Milliseconds(), 10))
-	a.write(t, "pm2")
-
-	checkScheduler(t, a, startPM2(t, a))
+	checkScheduler(t, a, startPM2(t, a, "pm2", patientWaitMs))
 }
 
 func testNodeRunner(t *testing.T, a *app) {

@@ -7,6 +7,9 @@ import { Client, ClosedError } from "coordd";
 const pm2DefaultKillTimeoutMs = 1600;
 let current;
 
+const signalled = new Promise((resolve) => process.once("SIGINT", resolve));
+process.once("exit", () => record("exited")); // not if pm2 kills the process
+
 export function record(event) {
   appendFileSync("events", `${process.pid} ${event}\n`);
 }
@@ -21,6 +24,12 @@ export function client(options) {
 
 export async function awaitGate(name) {
   while (!existsSync(`${name}.open`)) await sleep(20);
+}
+
+/** Resolves when the application's own handler of pm2's signal has had its turn. */
+export async function awaitSignal() {
+  await signalled;
+  await sleep(0);
 }
 
 /** Resolves when the client has been shutting down for longer than pm2 waits by default. */
