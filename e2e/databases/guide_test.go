@@ -93,28 +93,66 @@ urlpatterns = [path("", bill)]
 assert Client().post("/").status_code == 200
 `
 
-// sqlalchemyProgram surrounds the snippet for SQLAlchemy.
-const sqlalchemyProgram = `import coordd
-from sqlalchemy import Column, Integer, Text, create_engine
-from sqlalchemy.orm import Session, declarative_base
+// layerProgram surrounds a snippet for a database layer of Node. Its first argument sets the layer up.
+const layerProgram = `import { Client, fenceTransaction } from "coordd";
+import pg from "pg";
 
-client, engine = coordd.Client(), create_engine("postgresql+psycopg2://")
+const client = new Client(), pool = new pg.Pool({ allowExitOnIdle: true });
+%s
+%s
+process.exit();
+`
+
+const (
+	drizzleSetup = `import { sql } from "drizzle-orm";
+import { drizzle } from "drizzle-orm/node-postgres";
+import { pgTable, text } from "drizzle-orm/pg-core";
+const db = drizzle(pool), invoices = pgTable("invoices", { customer: text() });`
+
+	sequelizeSetup = `import { DataTypes, Sequelize } from "sequelize";
+const sequelize = new Sequelize({ dialect: "postgres", host: process.env.PGHOST });
+const Invoice = sequelize.define("invoice", { customer: DataTypes.TEXT }, { timestamps: false });`
+
+	kyselySetup = `import { Kysely, PostgresDialect, sql } from "kysely";
+const db = new Kysely({ dialect: new PostgresDialect({ pool }) });`
+
+	postgresJSSetup = `import postgres from "postgres";
+const sql = postgres();`
+)
+
+// sqlalchemyModel is what the snippets for SQLAlchemy store.
+const sqlalchemyModel = `from sqlalchemy import Column, Integer, Text
+from sqlalchemy.orm import declarative_base
 
 class Invoice(declarative_base()):
     __tablename__ = "invoices"
     id = Column(Integer, primary_key=True)
     customer = Column(Text)
+`
 
+// sqlalchemyProgram surrounds the synchronous snippet for SQLAlchemy.
+const sqlalchemyProgram = sqlalchemyModel + `
+import coordd
+from sqlalchemy import create_engine
+from sqlalchemy.orm import Session
+
+client, engine = coordd.Client(), create_engine("postgresql+psycopg2://")
 %s`
 
-// asyncioProgram surrounds the snippet for asyncio, whose lines it needs indented by eight spaces.
-const asyncioProgram = `import asyncio
+// asyncioProgram surrounds a snippet for asyncio, whose lines it needs indented by eight spaces.
+const asyncioProgram = sqlalchemyModel + `
+import asyncio
+import asyncpg
 import coordd
-import psycopg
+from sqlalchemy import text
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 async def main():
-    async with coordd.AsyncClient() as client, await psycopg.AsyncConnection.connect(autocommit=True) as db:
+    engine = create_async_engine("postgresql+asyncpg://")
+    async with coordd.AsyncClient() as client, asyncpg.create_pool(min_size=1) as pool:
         %s
+    await engine.dispose()
+
 asyncio.run(main())
 `
 
@@ -141,6 +179,9 @@ func TestSnippetsOfTheGuide(t *testing.T) {
 		}
 		return drivers[i].Code
 	}
+	asyncio := func(beginning string) string {
+		return fmt.Sprintf(asyncioProgram, strings.ReplaceAll(driver(beginning), "\n", "\n        "))
+	}
 	wantFailure := func(command, message string) {
 		t.Helper()
 		if out := db.shell(t, dir, "! "+command, credentials); !strings.Contains(out, message) {
@@ -148,7 +189,11 @@ func TestSnippetsOfTheGuide(t *testing.T) {
 		}
 	}
 
-	const exemption = "@transaction.non_atomic_requests"
+	const (
+		exemption = "@transaction.non_atomic_requests"
+		asyncLock = `async with client.lock("billing") as hold, `
+		nodeLock  = "await client.lock(\"billing\", (hold) =>\n  "
+	)
 	for file, code := range map[string]string{
 		"bill.sql":       snippet("BEGIN;"),
 		"autocommit.sql": strings.TrimPrefix(snippet("BEGIN;"), "BEGIN;"),
@@ -156,8 +201,13 @@ func TestSnippetsOfTheGuide(t *testing.T) {
 		"view.py":        fmt.Sprintf(djangoProgram, driver(exemption)),
 		"nested.py":      fmt.Sprintf(djangoProgram, strings.TrimPrefix(driver(exemption), exemption)),
 		"orm.py":         fmt.Sprintf(sqlalchemyProgram, driver(`with client.lock("billing") as hold, Session`)),
-		"async.py":       fmt.Sprintf(asyncioProgram, strings.ReplaceAll(driver("async with"), "\n", "\n        ")),
-		"knex.mjs":       fmt.Sprintf(nodeProgram, snippet("await client.lock")),
+		"async_orm.py":   asyncio(asyncLock + "AsyncSession"),
+		"async_pool.py":  asyncio(asyncLock + "pool"),
+		"knex.mjs":       fmt.Sprintf(nodeProgram, snippet(nodeLock+"knex")),
+		"drizzle.mjs":    fmt.Sprintf(layerProgram, drizzleSetup, snippet(nodeLock+"db")),
+		"sequelize.mjs":  fmt.Sprintf(layerProgram, sequelizeSetup, driver(nodeLock+"sequelize")),
+		"kysely.mjs":     fmt.Sprintf(layerProgram, kyselySetup, driver(nodeLock+"db")),
+		"postgres.mjs":   fmt.Sprintf(layerProgram, postgresJSSetup, driver(nodeLock+"sql")),
 		"bill.mjs":       fmt.Sprintf(nodeProgram, driver("pool.on")),
 		"idle.mjs":       fmt.Sprintf(nodeProgram, strings.Replace(driver("pool.on"), `await db.query("COMMIT")`, nodeIdlesOut+`await db.query("COMMIT")`, 1)),
 		"bill.go":        fmt.Sprintf(pgxProgram, driver("err := pgx.BeginFunc")),
@@ -168,14 +218,19 @@ func TestSnippetsOfTheGuide(t *testing.T) {
 
 	psql := strings.TrimSpace(snippet("coordctl run --lock billing"))
 	refusals := map[string]string{ // what each command prints for a stale token
-		psql:                 "stale token",
-		"./bill":             "stale token",
-		python + " bill.py":  "TokenError",
-		python + " view.py":  "TokenError",
-		python + " orm.py":   "TokenError",
-		python + " async.py": "stale token",
-		"node knex.mjs":      "TokenError",
-		"node bill.mjs":      "TokenError",
+		psql:                      "stale token",
+		"./bill":                  "stale token",
+		python + " bill.py":       "TokenError",
+		python + " view.py":       "TokenError",
+		python + " orm.py":        "TokenError",
+		python + " async_orm.py":  "TokenError",
+		python + " async_pool.py": "TokenError",
+		"node drizzle.mjs":        "TokenError",
+		"node sequelize.mjs":      "TokenError",
+		"node kysely.mjs":         "TokenError",
+		"node postgres.mjs":       "TokenError",
+		"node knex.mjs":           "TokenError",
+		"node bill.mjs":           "TokenError",
 	}
 	for command := range refusals {
 		db.shell(t, dir, command, credentials)

@@ -28,10 +28,11 @@ import (
 // A command is the line "VERB TARGET AMOUNT", and its target is "database" or the URL of a replica. The verbs are:
 //
 //	read   reads the balance, and ignores the amount
+//	peek   is read from the database, with a rollback instead of the commit. Only Python and Node have it.
 //	write  sets the balance
 //	pause  is write to the database. Before it commits, it sets an idle timeout of 1 s, prints "paused" and reads a line.
 //
-// The answer is a status of HTTP: 200, with the balance for read, or 412 for a stale token.
+// The answer is a status of HTTP: 200, with the balance for read, 412 for a stale token, or 410 for a lost hold.
 type holder struct {
 	language string
 	cmd      *exec.Cmd
@@ -43,6 +44,9 @@ const (
 	theDatabase      = "database"
 	python           = "/usr/bin/python3"
 	goHolderVariable = "E2E_HOLDER_DATABASE" // the driver, a space, and the data source
+
+	// holderTTLVariable sets the seconds for Python and Node. Their default is so long that no renewal tells them of a break.
+	holderTTLVariable = "E2E_HOLDER_TTL"
 )
 
 // installLibraries returns a directory in which Python and Node find our libraries and the database drivers.
@@ -65,7 +69,7 @@ func installLibraries(t *testing.T) (dir string) {
 }
 
 // startHolder returns when the holder has the lock. dir is from installLibraries.
-func startHolder(t *testing.T, language, dir, credentials string, db database) holder {
+func startHolder(t *testing.T, language, dir, credentials string, db database, env ...string) holder {
 	t.Helper()
 	argv := map[string][]string{
 		"Go":     {must.Get(os.Executable())},
@@ -74,7 +78,7 @@ func startHolder(t *testing.T, language, dir, credentials string, db database) h
 	}[language]
 	cmd := harness.Command(t, argv[0], argv[1:]...)
 	cmd.Dir = dir
-	cmd.Env = slices.Concat(harness.BareEnviron("COORDD_CREDENTIALS="+credentials, goHolderVariable+"="+db.driver+" "+db.dsn), db.env)
+	cmd.Env = slices.Concat(harness.BareEnviron("COORDD_CREDENTIALS="+credentials, goHolderVariable+"="+db.driver+" "+db.dsn), db.env, env)
 
 	h := holder{language, cmd, must.Get(cmd.StdinPipe()), bufio.NewScanner(must.Get(cmd.StdoutPipe()))}
 	harness.Background(t, cmd)

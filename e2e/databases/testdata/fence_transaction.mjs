@@ -2,20 +2,52 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { after, describe, test } from "node:test";
 import { Client, fenceTransaction, parseToken, TokenError } from "coordd";
+import { sql as drizzleSql } from "drizzle-orm";
+import { drizzle as drizzleMySQL } from "drizzle-orm/mysql2";
+import { drizzle as drizzlePostgres } from "drizzle-orm/node-postgres";
 import makeKnex from "knex";
+import { Kysely, sql as kyselySql, MysqlDialect, PostgresDialect } from "kysely";
 import mysql from "mysql2";
 import pg from "pg";
+import postgres from "postgres";
+import { Sequelize } from "sequelize";
 
 const isMySQL = "MYSQL_SOCKET" in process.env;
 const login = isMySQL ? { socketPath: process.env.MYSQL_SOCKET, database: process.env.MYSQL_DATABASE, user: "root" } : {};
 const knex = makeKnex({ client: isMySQL ? "mysql2" : "pg", connection: login });
+const isMariaDB = isMySQL && JSON.stringify(await knex.raw("SELECT version()")).includes("MariaDB");
 const client = new Client({ ttlSeconds: 60 });
-after(() => knex.destroy());
 
-/** Returns a hold that has ended. The database cannot tell it from that of a paused holder. */
-const endedHold = (name = randomUUID()) => client.lock(name, (hold) => hold);
+const newPool = () => (isMySQL ? mysql.createPool(login) : new pg.Pool());
+const drizzle = (isMySQL ? drizzleMySQL : drizzlePostgres)(newPool());
+const kysely = new Kysely({ dialect: new (isMySQL ? MysqlDialect : PostgresDialect)({ pool: newPool() }) });
+const sequelize = new Sequelize(
+  isMySQL
+    ? { dialect: "mysql", username: "root", database: login.database, dialectOptions: login, logging: false }
+    : { dialect: "postgres", host: process.env.PGHOST, logging: false },
+);
+const postgresJs = isMySQL ? undefined : postgres();
+
+const holds = [];
+after(async () => {
+  await Promise.all(holds.map((hold) => hold.release()));
+  await Promise.all([knex.destroy(), drizzle.$client.end(), kysely.destroy(), sequelize.close(), postgresJs?.end()]);
+});
+
+/** Returns a hold that lasts until the end of the tests. */
+async function newHold(name = randomUUID()) {
+  const hold = await client.acquire(name);
+  holds.push(hold);
+  return hold;
+}
+
+const endedHold = (name) => client.lock(name, (hold) => hold);
+
+/** Tokens contain these, as they are or as a digest. Layers give a meaning to some characters, and "-" precedes a ":". */
+const suffixes = ["", "/jobs/weekly", "long".repeat(40), "it's 100%s ?:é $1", "100%s-", "coordd_fence: stale token"];
 
 let seq = 0;
 const insert = (hold) => `INSERT INTO writes VALUES (${seq++}, '${hold.token}')`;
@@ -41,6 +73,10 @@ const mysqlDrivers = {
     const db = mysql.createConnection(login);
     await work(db, (sql) => db.promise().query(sql)).finally(() => db.end());
   },
+  async "mysql2 with rows as arrays of buffers"(work) {
+    const db = mysql.createConnection({ ...login, rowsAsArray: true, typeCast: false }).promise();
+    await work(db, (sql) => db.query(sql)).finally(() => db.end());
+  },
   async "a connection from a pool of mysql2, with named placeholders"(work) {
     const pool = mysql.createPool({ ...login, namedPlaceholders: true }).promise();
     const db = await pool.getConnection();
@@ -55,10 +91,62 @@ const inTransaction = (driver) => (work) =>
     await work(db, run);
     await run("COMMIT");
   });
-const transactions = [
+const connections = [
   ...drivers.map(([name, driver]) => [name, inTransaction(driver)]),
   ["knex", (work) => knex.transaction((trx) => work(trx, (sql) => trx.raw(sql)))],
 ];
+
+// These layers need a function. Each runs a statement on a handle, which is a transaction or else the layer's pool.
+const layers = {
+  Drizzle: {
+    transaction: (work) => drizzle.transaction(work),
+    run: (statement, tx = drizzle) => tx.execute(drizzleSql.raw(statement)),
+  },
+  Sequelize: {
+    transaction: (work) => sequelize.transaction(work),
+    run: (statement, transaction) => sequelize.query(statement, { transaction }),
+  },
+  Kysely: {
+    transaction: (work) => kysely.transaction().execute(work),
+    run: (statement, trx = kysely) => kyselySql.raw(statement).execute(trx),
+  },
+};
+if (isMariaDB) {
+  layers["mysql2 with prepared statements"] = {
+    async transaction(work) {
+      const db = await drizzle.$client.promise().getConnection();
+      try {
+        await db.beginTransaction();
+        const result = await work(db);
+        await db.commit();
+        return result;
+      } finally {
+        await db.rollback();
+        db.release();
+      }
+    },
+    run: (statement, db = drizzle.$client.promise()) => db.execute(statement),
+  };
+}
+if (!isMySQL) {
+  layers["postgres.js"] = {
+    transaction: (work) => postgresJs.begin(work),
+    run: (statement, tx = postgresJs) => tx.unsafe(statement),
+  };
+  layers["postgres.js with prepared statements"] = {
+    transaction: (work) => postgresJs.begin(work),
+    run: (statement, tx = postgresJs) => tx.unsafe(statement, [], { prepare: true, simple: false }),
+  };
+}
+const functions = Object.entries(layers).map(([name, layer]) => [
+  name,
+  (work) =>
+    layer.transaction((tx) => {
+      const run = (statement) => layer.run(statement, tx);
+      return work(run, run);
+    }),
+]);
+const transactions = [...connections, ...functions];
 
 for (const [name, transaction] of transactions) {
   const write = (hold) =>
@@ -68,11 +156,12 @@ for (const [name, transaction] of transactions) {
     });
 
   describe(name, () => {
-    for (const suffix of ["", "/jobs/weekly", "long".repeat(40), "it's 100%s ?:é"]) {
+    for (const suffix of suffixes) {
       test(`a former holder is refused: ${suffix}`, async () => {
         const lock = randomUUID() + suffix;
-        const former = await endedHold(lock);
+        const former = await newHold(lock);
         await write(former);
+        await former.release();
 
         await client.lock(lock, async (hold) => {
           await write(hold);
@@ -83,8 +172,17 @@ for (const [name, transaction] of transactions) {
       });
     }
 
+    test("a released hold is refused without a later mark", async () => {
+      const hold = await newHold();
+      await write(hold);
+      await hold.release();
+
+      await assert.rejects(write(hold), { name: "ClosedError", message: /was released/ });
+      assert.equal(await countWrites(hold), 1);
+    });
+
     test("the mark is of another cluster", async () => {
-      const hold = await endedHold();
+      const hold = await newHold();
       await write(hold);
       await mark(hold).update({ cluster: "0".repeat(16) });
 
@@ -92,7 +190,7 @@ for (const [name, transaction] of transactions) {
     });
 
     test("the fence lasts until the end of the transaction", async () => {
-      const hold = await endedHold();
+      const hold = await newHold();
       const isLocked = async () => (await mark(hold).forUpdate().skipLocked()).length === 0;
       await write(hold);
 
@@ -101,21 +199,6 @@ for (const [name, transaction] of transactions) {
         assert.equal(await isLocked(), true);
       });
       assert.equal(await isLocked(), false);
-    });
-
-    test("a former holder that forgets await cannot write", async () => {
-      const lock = randomUUID();
-      const former = await endedHold(lock);
-      await write(await endedHold(lock));
-
-      let refused;
-      const careless = transaction(async (db, run) => {
-        refused = assert.rejects(fenceTransaction(former, db), refusal("stale"));
-        await run(insert(former));
-      });
-      await assert.rejects(careless, /transaction is aborted|READ ONLY/);
-      await refused;
-      assert.equal(await countWrites(former), 0);
     });
 
     test("each slot of a semaphore is fenced", async () => {
@@ -128,15 +211,150 @@ for (const [name, transaction] of transactions) {
   });
 }
 
+/** Raises the mark to a hold. */
+const commitFence = (hold) => knex.transaction((trx) => fenceTransaction(hold, trx));
+
+for (const [name, transaction] of connections) {
+  test(`a former holder that forgets await cannot write with ${name}`, async () => {
+    const lock = randomUUID();
+    const former = await endedHold(lock);
+    await client.lock(lock, commitFence);
+
+    let refused;
+    const careless = transaction(async (db, run) => {
+      refused = assert.rejects(fenceTransaction(former, db), refusal("stale"));
+      await run(insert(former));
+    });
+    await assert.rejects(careless, /transaction is aborted|READ ONLY/);
+    await refused;
+    assert.equal(await countWrites(former), 0);
+  });
+}
+
+for (const [name, layer] of Object.entries(layers)) {
+  test(`the pool of ${name} is refused, also during a transaction`, async () => {
+    const hold = await newHold();
+    await layer.transaction(() => assert.rejects(fenceTransaction(hold, layer.run), /needs an open transaction/));
+    assert.deepEqual(await mark(hold), []);
+  });
+
+  test(`a function of ${name} that returns nothing is refused`, async () => {
+    const hold = await newHold();
+    await layer.transaction(async (tx) => {
+      const silent = async (statement) => {
+        await layer.run(statement, tx);
+      };
+      await assert.rejects(fenceTransaction(hold, silent), { name: "TypeError", message: /returns its result/ });
+    });
+  });
+
+  test(`a function of ${name} that swallows errors is refused`, async () => {
+    const swallowing = (tx) => (statement) => layer.run(statement, tx).catch((error) => error);
+    const lock = randomUUID();
+    const former = await endedHold(lock);
+    const hold = await newHold(lock);
+    await commitFence(hold);
+
+    const stale = layer.transaction((tx) => fenceTransaction(former, swallowing(tx)));
+    await assert.rejects(stale, /has not confirmed/);
+    await assert.rejects(fenceTransaction(hold, swallowing(undefined)), /has not confirmed/);
+  });
+
+  test(`a function of ${name} with a transaction for each statement is refused`, async () => {
+    const run = (statement) => layer.transaction((tx) => layer.run(statement, tx));
+    await assert.rejects(fenceTransaction(await newHold(), run), /needs an open transaction/);
+  });
+}
+
+if (isMySQL && !isMariaDB) {
+  test("prepared statements fail, because MySQL cannot prepare SAVEPOINT", async (t) => {
+    const db = mysql.createConnection(login).promise();
+    t.after(() => db.end());
+    await db.beginTransaction();
+
+    const prepared = (statement) => db.execute(statement);
+    await assert.rejects(fenceTransaction(await newHold(), prepared), { code: "ER_UNSUPPORTED_PS" });
+  });
+}
+
+test("a query that was never sent is refused", async () => {
+  const hold = await newHold();
+  await drizzle.transaction(async (tx) => {
+    const dropped = (statement) => void tx.execute(drizzleSql.raw(statement));
+    const wrapped = (statement) => ({ query: tx.execute(drizzleSql.raw(statement)) });
+    const compiled = (statement) => kyselySql.raw(statement).compile(kysely);
+    for (const lazy of [dropped, wrapped, compiled, (statement) => statement]) {
+      await assert.rejects(fenceTransaction(hold, lazy), { name: "TypeError", message: /returns its result/ });
+    }
+  });
+});
+
+test("statements that alternate between two open transactions are refused", async () => {
+  const hold = await newHold();
+  const pool = [await knex.transaction(), await knex.transaction()];
+  const alternating = (statement) => pool.reverse()[0].raw(statement);
+  await assert.rejects(fenceTransaction(hold, alternating), /not on a pool/).finally(async () => {
+    for (const trx of pool) await trx.rollback();
+  });
+});
+
+test("a lost hold cannot write even if it ignores the error", async () => {
+  const hold = await client.acquire(randomUUID(), { maxHoldMs: 1000 });
+  if (!hold.signal.aborted) await once(hold.signal, "abort");
+
+  const careless = knex.transaction(async (trx) => {
+    await assert.rejects(fenceTransaction(hold, trx), { name: "LostError", message: /maxHoldMs/ });
+    await trx.raw(insert(hold));
+  });
+  await assert.rejects(careless, /transaction is aborted|READ ONLY/);
+  await assert.rejects(hold.release(), { name: "LostError" });
+});
+
+test("the hold is checked after the mark is locked, and fails as soon as its release begins", async () => {
+  const hold = await newHold();
+  const fenced = knex.transaction((trx) =>
+    fenceTransaction(hold, async (statement) => {
+      const result = await trx.raw(statement);
+      if (statement.includes("coordd_mark")) {
+        void hold.release();
+        await once(hold.signal, "abort");
+      }
+      return result;
+    }),
+  );
+  await assert.rejects(fenced, { name: "ClosedError" });
+});
+
+test("work that is told to stop can finish", async () => {
+  const own = new Client({ ttlSeconds: 60 });
+  let shutdown;
+  await own.lead(randomUUID(), "leader", async (hold) => {
+    shutdown = own.shutdown({ waitMs: 60_000 });
+    assert.equal(hold.signal.aborted, true);
+    await commitFence(hold);
+    assert.equal((await mark(hold)).length, 1);
+  });
+  await shutdown;
+});
+
+test("shared holders are admitted in any order", async () => {
+  const lock = randomUUID();
+  await client.lock(lock, { shared: true }, (first) =>
+    client.lock(lock, { shared: true }, async (second) => {
+      for (const hold of [first, second, first]) await assert.doesNotReject(commitFence(hold));
+    }),
+  );
+});
+
 for (const [name, driver] of drivers) {
   test(`${name} is refused without BEGIN`, async () => {
-    const hold = await endedHold();
+    const hold = await newHold();
     await driver((db) => assert.rejects(fenceTransaction(hold, db), /needs an open transaction/));
     assert.deepEqual(await mark(hold), []);
   });
 
   test(`other errors of ${name} are unchanged`, async () => {
-    const hold = await endedHold();
+    const hold = await newHold();
     await driver(async (db, run) => {
       await run("START TRANSACTION READ ONLY");
       await assert.rejects(fenceTransaction(hold, db), (error) => (error.sqlState ?? error.code) === "25006");
@@ -145,7 +363,7 @@ for (const [name, driver] of drivers) {
 }
 
 test("a pool is refused, also if its only connection has a leaked BEGIN", async (t) => {
-  const hold = await endedHold();
+  const hold = await newHold();
   const pool = isMySQL ? mysql.createPool({ ...login, connectionLimit: 1 }).promise() : new pg.Pool({ max: 1 });
   t.after(() => pool.end());
   const wrapper = { query: (sql) => pool.query(sql) };
@@ -161,18 +379,21 @@ test("a pool is refused, also if its only connection has a leaked BEGIN", async 
 test("a transaction of knex that has ended is refused", async () => {
   const trx = await knex.transaction();
   await trx.commit();
-  await assert.rejects(fenceTransaction(await endedHold(), trx), /already complete/);
+  await assert.rejects(fenceTransaction(await newHold(), trx), /already complete/);
 });
 
 test("a driver that only takes callbacks is refused", async () => {
   const db = { beginTransaction() {}, query() {} };
-  await assert.rejects(fenceTransaction(await endedHold(), db), { name: "TypeError", message: /returns promises/ });
+  await assert.rejects(fenceTransaction(await newHold(), db), { name: "TypeError", message: /returns promises/ });
 });
 
 test("only a hold with a valid token is accepted", async () => {
-  const { token } = await endedHold();
+  const hold = await newHold();
+  const { token } = hold;
   await knex.transaction(async (trx) => {
-    await assert.rejects(fenceTransaction(token, trx), { name: "TypeError", message: /needs the hold/ });
-    await assert.rejects(fenceTransaction({ token: `${token}'` }, trx), { name: "TokenError", reason: "malformed" });
+    for (const wrong of [token, { token }, undefined]) {
+      await assert.rejects(fenceTransaction(wrong, trx), { name: "TypeError", message: /needs the hold/ });
+    }
+    await assert.rejects(fenceTransaction({ ...hold, token: `${token}'` }, trx), { name: "TokenError", reason: "malformed" });
   });
 });

@@ -34,7 +34,7 @@ async function inDatabase(hold, verb, amount) {
     let answer = "200";
     await db.query("BEGIN");
     await fenceTransaction(hold, db);
-    if (verb === "read") {
+    if (verb === "read" || verb === "peek") {
       const result = await db.query("SELECT COALESCE(MAX(amount), 0) AS amount FROM balances");
       answer = `200 ${(isMySQL ? result[0] : result.rows)[0].amount}`;
     } else {
@@ -45,9 +45,10 @@ async function inDatabase(hold, verb, amount) {
       console.log("paused");
       await lines.next();
     }
-    await db.query("COMMIT");
+    await db.query(verb === "peek" ? "ROLLBACK" : "COMMIT");
     return answer;
   } catch (error) {
+    if (error.name === "LostError") return "410";
     return error.reason === "stale" ? "412" : `500 ${error}`;
   } finally {
     db.end().catch(() => {}); // the database may have closed it
@@ -60,7 +61,7 @@ async function throughReplica(token, url, verb, amount) {
   return response.ok ? `200 ${await response.text()}`.trim() : String(response.status);
 }
 
-const hold = await new Client({ ttlSeconds: 60 }).acquire("account");
+const hold = await new Client({ ttlSeconds: Number(process.env.E2E_HOLDER_TTL ?? 3600) }).acquire("account");
 console.log("holding");
 for (let line = await lines.next(); !line.done; line = await lines.next()) {
   const [verb, target, amount] = line.value.split(" ");

@@ -28,7 +28,7 @@ def in_database(hold, verb, amount):
         with connect() as db, db.cursor() as cursor:
             cursor.execute("BEGIN")
             coordd.fence_transaction(hold, cursor)
-            if verb == "read":
+            if verb in ("read", "peek"):
                 cursor.execute(READ)
                 answer = f"200 {cursor.fetchone()[0]}"
             else:
@@ -38,10 +38,12 @@ def in_database(hold, verb, amount):
                 cursor.execute(IDLE_TIMEOUT)
                 print("paused", flush=True)
                 sys.stdin.readline()
-            cursor.execute("COMMIT")
+            cursor.execute("ROLLBACK" if verb == "peek" else "COMMIT")
             return answer
     except coordd.TokenError as error:
         return "412" if error.reason == "stale" else f"500 {error!r}"
+    except coordd.LostError:
+        return "410"
     except (psycopg.Error, pymysql.Error) as error:
         return f"500 {error!r}"
 
@@ -56,7 +58,7 @@ def through_replica(token, url, verb, amount):
         return str(error.code)
 
 
-with coordd.Client(ttl=60).lock("account") as hold:
+with coordd.Client(ttl=int(os.environ.get("E2E_HOLDER_TTL", 3600))).lock("account") as hold:
     print("holding", flush=True)
     while line := sys.stdin.readline():
         verb, target, amount = line.split()

@@ -20,5 +20,5 @@ export type {
   SemaphoreOptions,
   ShutdownOptions,
 } from "./options.js";
-export type { SqlConnection } from "./sql.js";
+export type { RunStatement, SqlConnection } from "./sql.js";
 export { fenceTransaction } from "./sql.js";

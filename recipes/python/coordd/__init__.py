@@ -43,7 +43,7 @@ from ._errors import BusyError, ClosedError, DeadlockError, Error, LostError, Re
 from ._events import Event
 from ._fence import Token
 from ._guard import Guard
-from ._sql import fence_transaction
+from ._sql import fence_transaction, fence_transaction_async
 
 __all__ = [
     "AsyncClient",
@@ -64,4 +64,5 @@ __all__ = [
     "TokenError",
     "UnavailableError",
     "fence_transaction",
+    "fence_transaction_async",
 ]
