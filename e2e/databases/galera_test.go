@@ -134,6 +134,43 @@ func TestGalera(t *testing.T) {
 		})
 	}
 
+	for _, value := range []string{"OFF", "ON"} {
+		local := two.reopen(t, two.dsn+"?innodb_snapshot_isolation="+value)
+		for name, check := range checks {
+			name += " with snapshot isolation " + value
+
+			t.Run(name+" refuses a snapshot that lacks the other node's transaction", func(t *testing.T) {
+				token := nextHolder()
+				tx := must.Get(local.BeginTx(t.Context(), nil))
+				countRows(t, tx, "invoices")
+				testenv.Must(t, bill(t, one, check, token).Commit())
+				invoices(token) // this node has the transaction after this
+
+				if err := check(t, local, tx, token); sqlState(err) != "40001" {
+					t.Errorf("the fence returns %v, want 40001", err)
+				}
+				testenv.Must(t, tx.Rollback())
+				testenv.Must(t, bill(t, local, check, token).Commit())
+			})
+
+			t.Run(name+" hides no row of the other node after a write", func(t *testing.T) {
+				token := nextHolder()
+				tx := must.Get(local.BeginTx(t.Context(), nil))
+				must.Get(tx.ExecContext(t.Context(), "INSERT INTO imports (n) VALUES (0)"))
+				testenv.Must(t, bill(t, one, check, token).Commit())
+				invoices(token)
+				testenv.Must(t, check(t, local, tx, token))
+
+				one.exec(t, "INSERT INTO invoices (revision) VALUES (0)")
+				want := upToDate.number(t, "SELECT COUNT(*) FROM invoices")
+				if got := countRows(t, tx, "invoices"); got != want {
+					t.Errorf("the first read sees %d of %d invoices", got, want)
+				}
+				testenv.Must(t, tx.Commit())
+			})
+		}
+	}
+
 	t.Run("Advance outlasts a conflict", func(t *testing.T) {
 		former := nextHolder()
 		one.exec(t, "INSERT INTO imports (n) SELECT seq FROM seq_1_to_50000")

@@ -1,6 +1,7 @@
 package databases
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
@@ -28,6 +29,7 @@ type server struct {
 	// commands returns the command that makes the data directory, if one is needed, and that of the server.
 	commands func(program, dir string) (prepare, serve []string)
 	ping     func(dir string) error
+	patch    func(program []byte) []byte // if set, the server runs from a changed copy of its program
 
 	once    sync.Once
 	missing error
@@ -52,6 +54,15 @@ var mariaDB = &server{
 			mysqlCommand(program, dir)
 	},
 	ping: pingMySQL,
+}
+
+// olderMariaDB stands for the versions that lack innodb_snapshot_isolation, which Debian no longer has. It is a copy of the
+// server's program in which that variable has another name.
+var olderMariaDB = &server{
+	programs: mariaDB.programs, install: mariaDB.install, commands: mariaDB.commands, ping: pingMySQL,
+	patch: func(program []byte) []byte {
+		return bytes.ReplaceAll(program, []byte("snapshot_isolation"), []byte("renamed_in_testing"))
+	},
 }
 
 var mySQL = &server{
@@ -96,7 +107,7 @@ func TestMain(m *testing.M) {
 
 	harness.Main(m)
 	failed := false
-	for _, s := range []*server{postgres, mariaDB, mySQL, redis} {
+	for _, s := range []*server{postgres, mariaDB, olderMariaDB, mySQL, redis} {
 		if err := s.stop(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			failed = true
@@ -132,6 +143,11 @@ func (s *server) start(program string) (err error) {
 	if s.dir, err = os.MkdirTemp("", "db"); err != nil { // short: a socket's path has 107 bytes at most
 		return err
 	}
+	if s.patch != nil {
+		if program, err = s.patchedCopy(program); err != nil {
+			return err
+		}
+	}
 	attributes, err := s.attributes()
 	if err != nil {
 		return err
@@ -152,6 +168,20 @@ func (s *server) start(program string) (err error) {
 		return fmt.Errorf("%s: %w: %s", program, err, said)
 	}
 	return nil
+}
+
+func (s *server) patchedCopy(program string) (string, error) {
+	original, err := os.ReadFile(program)
+	if err != nil {
+		return "", err
+	}
+
+	// A child that another goroutine forks meanwhile would keep the copy open for writing, and so keep it from running.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+
+	path := filepath.Join(s.dir, filepath.Base(program))
+	return path, os.WriteFile(path, s.patch(original), 0o700)
 }
 
 // launch prepares the data, starts the server, and waits until it answers.

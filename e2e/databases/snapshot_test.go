@@ -26,6 +26,44 @@ var checks = map[string]check{
 	},
 }
 
+// onEachSnapshotCheck is onEachMySQL with innodb_snapshot_isolation off, on, and missing.
+func onEachSnapshotCheck(t *testing.T, test func(t *testing.T, db database)) {
+	withSnapshotIsolation(t, test)
+	t.Run("older mariadb", func(t *testing.T) { test(t, prepared(t, withRoutine(t, openMySQL(t, olderMariaDB)))) })
+	t.Run("mysql", func(t *testing.T) { test(t, prepared(t, withRoutine(t, openMySQL(t, mySQL)))) })
+}
+
+// withSnapshotIsolation runs test on a MariaDB that has innodb_snapshot_isolation, with each value in the sessions.
+func withSnapshotIsolation(t *testing.T, test func(t *testing.T, db database)) {
+	for _, value := range []string{"OFF", "ON"} {
+		t.Run("mariadb "+value, func(t *testing.T) {
+			test(t, prepared(t, withRoutine(t, openMySQL(t, mariaDB))).with(t, "innodb_snapshot_isolation="+value))
+		})
+	}
+}
+
+// fenceBehind fences next while another transaction has the mark, which commits once next waits for it.
+func fenceBehind(t *testing.T, db database, check check, next *sql.Tx) error {
+	t.Helper()
+	first := must.Get(db.BeginTx(t.Context(), nil))
+	testenv.Must(t, check(t, db, first, exclusive(5)))
+
+	result := make(chan error)
+	go func() { result <- check(t, db, next, exclusive(5)) }()
+	db.awaitLockWait(t)
+	testenv.Must(t, first.Commit())
+	return <-result
+}
+
+func (db database) awaitLockWait(t *testing.T) {
+	t.Helper()
+	const cached = 200 * time.Millisecond // InnoDB refreshes this table only if nobody has read it for 100 ms
+	time.Sleep(cached)
+	harness.AwaitEvery(t, cached, "no transaction waits", func() bool {
+		return db.number(t, "SELECT COUNT(*) FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT'") > 0
+	})
+}
+
 // commitFenced commits a transaction that only checks a token.
 func commitFenced(t *testing.T, db database, check check, token fence.Token) {
 	t.Helper()
@@ -57,7 +95,7 @@ func TestSnapshotThatLacksAFencedTransactionIsRefused(t *testing.T) {
 		"another lock is used":            {[]fence.Token{exclusive(5)}, []fence.Token{otherLock}, ""},
 	}
 
-	onEachMySQL(t, func(t *testing.T, db database) {
+	onEachSnapshotCheck(t, func(t *testing.T, db database) {
 		for name, c := range cases {
 			for writerName, writer := range checks {
 				for readerName, reader := range checks {
@@ -85,7 +123,7 @@ func TestSnapshotThatLacksAFencedTransactionIsRefused(t *testing.T) {
 
 // Programs of release 05156552 raise the mark without counting, and have left marks without a counter.
 func TestSnapshotThatLacksAnUncountedMarkIsRefused(t *testing.T) {
-	onEachMySQL(t, func(t *testing.T, db database) {
+	onEachSnapshotCheck(t, func(t *testing.T, db database) {
 		for name, check := range checks {
 			db.exec(t, "DELETE FROM fence_marks")
 			commitFenced(t, db, check, exclusive(5))
@@ -104,7 +142,7 @@ func TestSnapshotThatLacksAnUncountedMarkIsRefused(t *testing.T) {
 
 // A program may wait for a row lock after its fence, and only then read. It must see what was committed meanwhile.
 func TestFenceFixesNoSnapshot(t *testing.T) {
-	onEachMySQL(t, func(t *testing.T, db database) {
+	onEachSnapshotCheck(t, func(t *testing.T, db database) {
 		seq := 0
 		wantNewRow := func(name string, tx *sql.Tx) {
 			seq++
@@ -132,19 +170,11 @@ func TestFenceFixesNoSnapshot(t *testing.T) {
 
 // The first look at the snapshot precedes the wait for the mark, so it misses the transaction that has the mark.
 func TestFenceThatWaitsIsNotRefused(t *testing.T) {
-	onEachMySQL(t, func(t *testing.T, db database) {
+	onEachSnapshotCheck(t, func(t *testing.T, db database) {
 		for name, check := range checks {
 			commitFenced(t, db, check, exclusive(5))
-			first, next := must.Get(db.BeginTx(t.Context(), nil)), must.Get(db.BeginTx(t.Context(), nil))
-			testenv.Must(t, check(t, db, first, exclusive(5)))
-
-			result := make(chan error)
-			go func() { result <- check(t, db, next, exclusive(5)) }()
-			harness.AwaitEvery(t, 200*time.Millisecond, "the second fence does not wait", func() bool { // InnoDB caches this table for 100 ms
-				return db.number(t, "SELECT COUNT(*) FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT'") > 0
-			})
-			testenv.Must(t, first.Commit())
-			if err := <-result; err != nil {
+			next := must.Get(db.BeginTx(t.Context(), nil))
+			if err := fenceBehind(t, db, check, next); err != nil {
 				t.Fatalf("%s returns %v", name, err)
 			}
 
@@ -163,7 +193,7 @@ func TestFenceThatWaitsIsNotRefused(t *testing.T) {
 // Each transaction reads the total before its fence, and retries if it is refused.
 func TestTransactionsThatReadFirstLoseNoWrite(t *testing.T) {
 	const workers, increments = 2, 40 // for each check
-	onEachMySQL(t, func(t *testing.T, db database) {
+	onEachSnapshotCheck(t, func(t *testing.T, db database) {
 		db.exec(t, "CREATE TABLE total (id INT PRIMARY KEY, n INT)")
 		db.exec(t, "INSERT INTO total VALUES (1, 0)")
 		increment := func(check check) error {
@@ -204,7 +234,7 @@ func TestTransactionsThatReadFirstLoseNoWrite(t *testing.T) {
 
 // A check must lock no rows of other locks, however small the table is. Otherwise this test waits for the lock timeout.
 func TestLocksDoNotWaitForEachOtherInMySQL(t *testing.T) {
-	onEachMySQL(t, func(t *testing.T, db database) {
+	onEachSnapshotCheck(t, func(t *testing.T, db database) {
 		at := func(level sql.IsolationLevel) func() *sql.Tx {
 			return func() *sql.Tx { return must.Get(db.BeginTx(t.Context(), &sql.TxOptions{Isolation: level})) }
 		}

@@ -59,7 +59,8 @@ func (g *Guard) Advance(ctx context.Context, t fence.Token) error {
 //
 // Do calls write at most once. If PostgreSQL reports a serialization failure before that, Do raises the mark in a
 // transaction of its own and starts again. The mark then stays raised even if write fails. After a conflict in MySQL or
-// MariaDB, it just starts again.
+// MariaDB, it just starts again. If write returns MariaDB's error 1020, a conflict under innodb_snapshot_isolation, Do reports
+// SQLSTATE 40001, with the error of write later in the chain.
 //
 // Concurrent calls with the same token and sql.DB queue inside the process, even if they use different guards. So a
 // frozen process delays the next holder by one idle timeout of the database, or by two if a transaction was slow. A
@@ -96,47 +97,44 @@ func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error
 // statement has fixed a snapshot that lacks a fenced transaction, Admit fails with SQLSTATE 40001. In MySQL and MariaDB,
 // the statements after a TRUNCATE or DDL are not fenced; only Do can prevent that.
 //
+// In MySQL, and in a MariaDB that lacks the variable innodb_snapshot_isolation, Admit counts as a read unless it is the
+// first statement. Under REPEATABLE READ, it then fixes the snapshot for the data that the lock does not protect.
+//
 // If it fails, roll tx back. The error is fence.ErrStale for a stale token, fence.ErrIncomparable for a
 // token of another cluster, resource or slot, and the database's for everything else.
 func (g *Guard) Admit(ctx context.Context, tx *sql.Tx, t fence.Token) error {
-	if !g.dialect.isMySQL {
-		return g.admit(ctx, tx, t)
+	if g.dialect.isMySQL {
+		return asRetryable(ctx, tx, g.admitMySQL(ctx, tx, t))
 	}
-
-	first, err := g.firstRow(t)
-	if err != nil {
-		return err
-	}
-
-	isOld, err := hasOldSnapshot(ctx, tx, first)
-	if err != nil {
-		return fmt.Errorf("fencesql: check the snapshot: %w", err)
-	}
-	if err := g.admit(ctx, tx, t); err != nil { // a stale token needs no retry, so that error comes first
-		return err
-	}
-	if isOld {
-		return fmt.Errorf("fencesql: %w", refuseSnapshot(ctx, tx))
-	}
-	return nil
+	return g.admit(ctx, tx, t)
 }
 
 // admit is Admit for a transaction that has no snapshot yet.
 func (g *Guard) admit(ctx context.Context, tx *sql.Tx, t fence.Token) error {
-	r, err := g.firstRow(t)
+	stored, raised, err := g.compare(ctx, tx, t)
 	if err != nil {
 		return err
 	}
+	return g.store(ctx, tx, stored, raised)
+}
 
-	stored, err := g.lock(ctx, tx, r)
+// compare locks the mark of t's slot, and returns it as it is and as t raises it. It fails if the mark refuses t.
+func (g *Guard) compare(ctx context.Context, tx *sql.Tx, t fence.Token) (stored, raised fence.Mark, err error) {
+	first, err := g.firstRow(t)
 	if err != nil {
-		return fmt.Errorf("fencesql: read the mark: %w", err)
-	}
-	raised, err := stored.Admit(t)
-	if err != nil {
-		return err
+		return fence.Mark{}, fence.Mark{}, err
 	}
 
+	stored, err = g.lock(ctx, tx, first)
+	if err != nil {
+		return fence.Mark{}, fence.Mark{}, fmt.Errorf("fencesql: read the mark: %w", err)
+	}
+	raised, err = stored.Admit(t)
+	return stored, raised, err
+}
+
+// store records a transaction that has passed compare.
+func (g *Guard) store(ctx context.Context, tx *sql.Tx, stored, raised fence.Mark) error {
 	if g.dialect.isMySQL {
 		if err := countMySQL(ctx, tx, rowOf(stored)); err != nil {
 			return fmt.Errorf("fencesql: count the transaction: %w", err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql"
-	"errors"
 	"fmt"
 )
 
@@ -39,63 +38,4 @@ func lockMySQL(ctx context.Context, tx *sql.Tx, r *row) error {
 func countMySQL(ctx context.Context, tx *sql.Tx, r row) error {
 	_, err := tx.ExecContext(ctx, "UPDATE fence_marks SET all_revision = all_revision + 1 WHERE resource = ? AND slot = ?", counterOf(r.resource), r.slot)
 	return err
-}
-
-// hasOldSnapshot reports whether an earlier read of tx has fixed a snapshot that lacks a fenced transaction. It compares the mark
-// too, because programs of earlier releases change only that. first is the row of a lock that has no mark yet.
-func hasOldSnapshot(ctx context.Context, tx *sql.Tx, first row) (bool, error) {
-	if _, err := tx.ExecContext(ctx, "SAVEPOINT fencesql_snapshot"); err != nil {
-		return false, err
-	}
-	visible, err := readSnapshot(ctx, tx, first)
-	if err != nil {
-		return false, err
-	}
-
-	locked := first
-	if err := lockMySQL(ctx, tx, &locked); err != nil {
-		return false, err
-	}
-	newest, err := readRows(ctx, tx, first, " FOR UPDATE")
-	if err != nil || visible == newest {
-		return false, err
-	}
-
-	// Another transaction may have committed during the wait for the lock. Only a fixed snapshot still differs now.
-	visible, err = readSnapshot(ctx, tx, first)
-	return visible != newest, err
-}
-
-// readSnapshot is readRows for the snapshot of tx. If the caller has used no table, the rollback discards the snapshot that this
-// read makes. The caller may yet wait for a row lock, and must then see what was committed meanwhile.
-func readSnapshot(ctx context.Context, tx *sql.Tx, first row) ([2]row, error) {
-	rows, err := readRows(ctx, tx, first, "")
-	if err != nil {
-		return rows, err
-	}
-
-	_, err = tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT fencesql_snapshot")
-	return rows, err
-}
-
-// readRows reads a mark and its counter. A missing row counts as the one that lockMySQL inserts.
-func readRows(ctx context.Context, tx *sql.Tx, first row, lockClause string) ([2]row, error) {
-	rows := [2]row{first, {resource: counterOf(first.resource), slot: first.slot}}
-	for i := range rows {
-		r := &rows[i]
-		err := r.scan(tx.QueryRowContext(ctx, selectMark+"WHERE resource = ? AND slot = ?"+lockClause, r.resource, r.slot))
-		if err != nil && !errors.Is(err, sql.ErrNoRows) {
-			return rows, err
-		}
-	}
-	return rows, nil
-}
-
-// refuseSnapshot returns the driver's error for a deadlock, on which programs already retry. Only the server can make that error.
-func refuseSnapshot(ctx context.Context, tx *sql.Tx) error {
-	const why = "the fence was not the first statement, and the snapshot has missed a fenced write: roll back, and retry"
-	if _, err := tx.ExecContext(ctx, "SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213, MESSAGE_TEXT = '"+why+"'"); err != nil {
-		return err
-	}
-	return errors.New(why)
 }

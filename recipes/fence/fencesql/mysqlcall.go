@@ -6,13 +6,12 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/coordd/coordd/recipes/fence"
 )
 
-// In MySQL and MariaDB, the caller's function can end the transaction without meaning to: TRUNCATE and DDL commit it, and a deadlock
+// In MySQL and MariaDB, the caller's function can end the transaction without meaning to: TRUNCATE and DDL commit it, and a conflict
 // rolls it back. That unlocks the mark, so Do keeps the connection from committing anything afterwards.
 
 // restoreTimeout limits the wait for a connection to become writable again. It is closed otherwise.
@@ -25,19 +24,13 @@ func (c *call) runMySQL(ctx context.Context) error {
 		switch {
 		case c.hasWritten:
 			return err
-		case isConflict(err): // another transaction has won, so the loop needs no pause
+		case hasCode(err, codeDeadlock), hasCode(err, codeRecordChanged): // another transaction has won, so the loop needs no pause
 		case errors.Is(err, driver.ErrBadConn) && pooled > 0:
 			pooled--
 		default:
 			return err
 		}
 	}
-}
-
-// isConflict recognizes two errors of go-sql-driver/mysql, whose type has no method that tells its number. 1213 is a deadlock or
-// a conflict between Galera's nodes, and 1020 is a conflict under MariaDB's innodb_snapshot_isolation.
-func isConflict(err error) bool {
-	return err != nil && (strings.Contains(err.Error(), "Error 1213") || strings.Contains(err.Error(), "Error 1020"))
 }
 
 func (c *call) runOnOneConnection(ctx context.Context) error {
@@ -81,7 +74,7 @@ func (c *call) checkAgain(ctx context.Context, tx *sql.Tx, s *session, errWrite 
 
 	s.restore = append(s.restore, "UNLOCK TABLES")
 
-	const ended = "fencesql: the transaction has ended early, and its fence with it. After a deadlock, retry. " +
+	const ended = "fencesql: the transaction has ended early, and its fence with it. After a deadlock or another conflict, retry. " +
 		"TRUNCATE, DDL and LOCK TABLES are refused, even on a temporary table, but they commit the statements before them: " +
 		"use DELETE, and change tables outside of Do. Run no BEGIN or COMMIT in Do, not even in a stored procedure"
 	cause := errWrite
@@ -91,7 +84,7 @@ func (c *call) checkAgain(ctx context.Context, tx *sql.Tx, s *session, errWrite 
 	if err := c.guard.admit(ctx, tx, c.token); errors.Is(err, fence.ErrStale) {
 		cause = errors.Join(cause, err)
 	}
-	return fmt.Errorf("%s: %w", ended, cause)
+	return asRetryable(ctx, tx, fmt.Errorf("%s: %w", ended, cause))
 }
 
 // session is a connection whose settings Do changes for one transaction.

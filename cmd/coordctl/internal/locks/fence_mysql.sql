@@ -41,7 +41,7 @@ BEGIN
 		DECLARE first_mark, stored_mark, visible_mark VARBINARY(256); -- the columns of a mark in one string
 		DECLARE stored_count, visible_count BIGINT;
 		DECLARE attempts INT DEFAULT 0;
-		DECLARE is_old BOOLEAN;
+		DECLARE is_old, server_checks_snapshot BOOLEAN DEFAULT FALSE;
 
 		-- An error alone does not end the transaction. A caller that ignores it must not be able to write.
 		DECLARE EXIT HANDLER FOR SQLEXCEPTION
@@ -80,25 +80,44 @@ BEGIN
 		SET first_mark = CONCAT_WS(' ', given_cluster, given_epoch,
 			IF(is_exclusive, given_revision, 0), IF(is_exclusive, given_attempt, ''), given_revision, given_attempt);
 
+		-- MariaDB can check the snapshot without making one, if it has innodb_snapshot_isolation. The statement is prepared on each
+		-- call, because other servers cannot parse it, and the routine outlives an upgrade or a move to another server.
+		-- It is a SELECT so that it never reaches a replica, which may lack the variable. It is a join because a list of keys would
+		-- also lock the rows of other locks.
+		IF LOCATE('MariaDB', VERSION()) > 0 THEN
+			BEGIN
+				DECLARE EXIT HANDLER FOR 1193 SET server_checks_snapshot = FALSE; -- unknown variable
+				SET @coordd_fence = CONCAT('SET STATEMENT innodb_snapshot_isolation = ON FOR ',
+					'SELECT 1 INTO @coordd_fence FROM fence_marks mark JOIN fence_marks counter USING (slot) ',
+					'WHERE mark.resource = ', QUOTE(given_resource), ' AND counter.resource = ', QUOTE(counter),
+					' AND slot = ', QUOTE(given_slot), ' FOR UPDATE');
+				PREPARE coordd_fence FROM @coordd_fence; -- replaces the one of a call that has failed before its check
+				SET server_checks_snapshot = TRUE;
+			END;
+		END IF;
+
 		BEGIN
-			-- With innodb_snapshot_isolation, MariaDB notices an old snapshot by itself, but callers do not retry its error.
+			-- If the session has innodb_snapshot_isolation, locking the rows can already fail. Callers do not retry that error.
 			DECLARE EXIT HANDLER FOR 1020
 				SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213, MESSAGE_TEXT = old_snapshot;
 
-			-- Lock both rows, and compare them with the caller's snapshot. The first attempt reads before it waits for the lock, so
-			-- it may also differ because another transaction has just committed. The second reads while the rows are locked.
+			-- Lock both rows. Unless the server checks the snapshot, also read them from it, and compare. The first attempt reads
+			-- before it waits for the lock, so it may also differ because another transaction has just committed. The second
+			-- reads while the rows are locked.
 			SAVEPOINT coordd_fence;
 			REPEAT
-				-- Only SELECT INTO reads from the snapshot. A missing row counts as the one that the INSERT makes.
-				SELECT COALESCE(MAX(CONCAT_WS(' ', cluster, epoch, write_revision, write_attempt, all_revision, all_attempt)), first_mark)
-					INTO visible_mark FROM fence_marks WHERE resource = given_resource AND slot = given_slot;
-				SELECT COALESCE(MAX(all_revision), 0) INTO visible_count FROM fence_marks WHERE resource = counter AND slot = given_slot;
-				SET attempts = attempts + 1;
-				SET is_old = attempts = 2 AND (visible_mark <> stored_mark OR visible_count <> stored_count);
+				IF NOT server_checks_snapshot THEN
+					-- Only SELECT INTO reads from the snapshot. A missing row counts as the one that the INSERT makes.
+					SELECT COALESCE(MAX(CONCAT_WS(' ', cluster, epoch, write_revision, write_attempt, all_revision, all_attempt)), first_mark)
+						INTO visible_mark FROM fence_marks WHERE resource = given_resource AND slot = given_slot;
+					SELECT COALESCE(MAX(all_revision), 0) INTO visible_count FROM fence_marks WHERE resource = counter AND slot = given_slot;
+					SET attempts = attempts + 1;
+					SET is_old = attempts = 2 AND (visible_mark <> stored_mark OR visible_count <> stored_count);
 
-				-- If the caller has used no table, this discards the snapshot that those reads have made. The caller may yet wait
-				-- for a row lock, and must then see what was committed meanwhile.
-				ROLLBACK TO SAVEPOINT coordd_fence;
+					-- If the caller has used no table, this discards the snapshot that those reads have made. The caller may yet wait
+					-- for a row lock, and must then see what was committed meanwhile.
+					ROLLBACK TO SAVEPOINT coordd_fence;
+				END IF;
 
 				INSERT INTO fence_marks (resource, slot, cluster, epoch, write_revision, write_attempt, all_revision, all_attempt)
 					VALUES (given_resource, given_slot, given_cluster, given_epoch,
@@ -111,9 +130,19 @@ BEGIN
 				SELECT all_revision INTO stored_count FROM fence_marks WHERE resource = counter AND slot = given_slot FOR UPDATE;
 				SET stored_mark = CONCAT_WS(' ', stored_cluster, stored_epoch,
 					stored_write_revision, stored_write_attempt, stored_all_revision, stored_all_attempt);
-			UNTIL attempts = 2 OR (visible_mark = stored_mark AND visible_count = stored_count) END REPEAT;
+			UNTIL server_checks_snapshot OR attempts = 2 OR (visible_mark = stored_mark AND visible_count = stored_count) END REPEAT;
 			RELEASE SAVEPOINT coordd_fence;
 		END;
+
+		-- The check follows the wait for the rows. Otherwise a stale token would be told to retry, and under SERIALIZABLE every
+		-- transaction that has to wait would fail.
+		IF server_checks_snapshot THEN
+			BEGIN
+				DECLARE CONTINUE HANDLER FOR 1020 SET is_old = TRUE;
+				EXECUTE coordd_fence;
+				DEALLOCATE PREPARE coordd_fence;
+			END;
+		END IF;
 
 		IF NOT (given_cluster <=> stored_cluster) THEN
 			SET message = CONCAT('coordd_fence: the token is from cluster ', given_cluster, ', but the mark is from cluster ', stored_cluster);

@@ -8,9 +8,12 @@ import (
 	"github.com/coordd/coordd/recipes/fence/fencesql"
 )
 
-// routineVersion is stored in both routines, so that a load can recognize an outdated one. Raise it when either changes.
-// The first version had no number.
-const routineVersion = "2"
+// Each routine stores its version, so that a load can recognize an outdated one. Raise it when the routine changes.
+// The first versions had no number.
+const (
+	postgresVersion = "2"
+	mysqlVersion    = "3" // differs from 2 only in MariaDB
+)
 
 // Both routines implement fence.Mark.Admit on the table of package fencesql. e2e/databases compares them with it.
 //
@@ -35,12 +38,15 @@ const (
 	installedVersion = `(SELECT MAX(CAST(CONCAT('0', SUBSTRING_INDEX(ROUTINE_COMMENT, ' ', -1)) AS UNSIGNED)) FROM information_schema.ROUTINES
 	WHERE ROUTINE_SCHEMA = DATABASE() AND ROUTINE_NAME = 'coordd_fence' AND ROUTINE_TYPE = 'PROCEDURE')`
 
-	isOutdated = installedVersion + " < " + routineVersion
-	isCurrent  = installedVersion + " = " + routineVersion
-	isNewer    = installedVersion + " > " + routineVersion
+	losesWrites      = installedVersion + " < 2"
+	hidesRows        = installedVersion + " = 2 AND " + isMariaDB
+	isCurrentInMySQL = installedVersion + " BETWEEN 2 AND " + mysqlVersion
+	isNewer          = installedVersion + " > " + mysqlVersion
 
-	outdatedMessage = "CONCAT('coordd_fence is outdated and can lose writes: load the output of coordctl fence schema ', " +
+	losesWritesMessage = "CONCAT('coordd_fence is outdated and can lose writes: load the output of coordctl fence schema ', " +
 		"IF(" + isMariaDB + ", 'mariadb', 'mysql'), ' --upgrade')"
+	hidesRowsMessage = "'coordd_fence is outdated and can hide committed rows from a transaction that does not call it first: " +
+		"load the output of coordctl fence schema mariadb --upgrade'"
 	newerMessage = "'coordd_fence is newer than this SQL: use a later coordctl'"
 )
 
@@ -54,7 +60,7 @@ type schemaOptions struct {
 // PostgreSQL keeps the grants of a function that is replaced.
 func postgresStatements() []string {
 	install := strings.NewReplacer("{{table}}", fencesql.PostgresSchema, "{{routine}}", postgresRoutine).Replace(postgresInstall)
-	return []string{withVersion(install) + ";"}
+	return []string{withVersion(install, postgresVersion) + ";"}
 }
 
 func mariaDBStatements(options schemaOptions) []string {
@@ -78,7 +84,7 @@ func mysqlStatements(options schemaOptions) []string {
 
 	statements := []string{
 		failIf(isMariaDB, "'this server is MariaDB: use coordctl fence schema mariadb --upgrade to keep the grants'"),
-		failIf(isCurrent, "'coordd_fence is up to date: leave out --upgrade so that it keeps its grants'"),
+		failIf(isCurrentInMySQL, "'coordd_fence is up to date: leave out --upgrade so that it keeps its grants'"),
 		failIf(isNewer, newerMessage),
 		fencesql.MySQLSchema + ";",
 	}
@@ -96,19 +102,22 @@ func mysqlStatements(options schemaOptions) []string {
 
 // keepProcedure creates what is missing in MySQL or MariaDB, and reports an outdated procedure.
 func keepProcedure(options schemaOptions) []string {
-	// Scripts load the schema on each deployment, and must not start to fail. A migration tool shows nothing but errors.
-	report := warnIf
+	// Scripts load the schema on each deployment, and must not start to fail. A migration tool shows nothing but errors, so it
+	// is stopped, but only for a routine that can lose writes to the protected data.
+	statements := []string{fencesql.MySQLSchema + ";"}
 	if options.migration {
-		report = failIf
+		statements = append(statements, failIf(losesWrites, losesWritesMessage))
+	} else {
+		statements = append(statements, warnIf(losesWrites, losesWritesMessage), warnIf(hidesRows, hidesRowsMessage))
 	}
 
 	// The procedure comes last, because Django cannot tell where it ends.
-	return []string{fencesql.MySQLSchema + ";", report(isOutdated, outdatedMessage), procedure("CREATE PROCEDURE IF NOT EXISTS", options)}
+	return append(statements, procedure("CREATE PROCEDURE IF NOT EXISTS", options))
 }
 
 // procedure returns the statement that creates the routine of MySQL and MariaDB. It begins with the words of create.
 func procedure(create string, options schemaOptions) string {
-	statement := withVersion(strings.Replace(mysqlRoutine, "{{create}}", create, 1))
+	statement := withVersion(strings.Replace(mysqlRoutine, "{{create}}", create, 1), mysqlVersion)
 	if options.migration {
 		return statement + ";"
 	}
@@ -117,8 +126,8 @@ func procedure(create string, options schemaOptions) string {
 	return "DELIMITER //\n" + statement + " //\nDELIMITER ;"
 }
 
-func withVersion(source string) string {
-	return strings.TrimSpace(strings.ReplaceAll(source, "{{version}}", routineVersion))
+func withVersion(source, version string) string {
+	return strings.TrimSpace(strings.ReplaceAll(source, "{{version}}", version))
 }
 
 // warnIf returns a statement that prints the message if the condition holds. Both are SQL expressions.
