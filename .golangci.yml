@@ -63,6 +63,7 @@ linters:
             - pkg: github.com/coordd/coordd/
           allow:
             - github.com/coordd/coordd/recipes/fence
+            - github.com/coordd/coordd/recipes/internal/validity
         locksmith: # locksmith is a client.
           list-mode: lax
           files: ["!$test", "${config-path}/locksmith/**", "${config-path}/cmd/locksmith*/**"]

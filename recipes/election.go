@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/keys"
+	"github.com/coordd/coordd/recipes/internal/validity"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -131,7 +132,7 @@ func (e *Election) RunForever(ctx context.Context, value string, lead func(conte
 func (l *Leadership) run(ctx context.Context, lead func(context.Context, *Leadership) error) error {
 	leading, stop := contexts.Merge(ctx, l.Context())
 	defer stop()
-	err := lead(fence.NewContext(leading, l.Token()), l)
+	err := lead(fence.NewContext(validity.NewContext(leading, l), l.Token()), l)
 	lost, unconfirmed := l.hold.finish(ctx)
 	l.header.Store(l.entry.lastHeader.Load())
 	switch {

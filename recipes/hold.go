@@ -16,6 +16,7 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/slotset"
+	"github.com/coordd/coordd/recipes/internal/validity"
 )
 
 // ownership is what Hold and Leadership have in common.
@@ -26,7 +27,7 @@ type ownership struct {
 
 // Context ends when ownership ends, with a *LostError as its cause, and when the owner releases, with ErrUnlocked. A
 // paused process sees this late; Valid is exact.
-func (o *ownership) Context() context.Context { return o.entry.ctx }
+func (o *ownership) Context() context.Context { return validity.NewContext(o.entry.ctx, o) }
 
 // Token identifies this acquisition to resources outside the store. Tokens of later acquisitions are greater.
 func (o *ownership) Token() fence.Token { return o.token }

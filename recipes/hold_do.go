@@ -8,6 +8,7 @@ import (
 	"github.com/coordd/coordd/recipes/fence"
 	"github.com/coordd/coordd/recipes/internal/contexts"
 	"github.com/coordd/coordd/recipes/internal/txn"
+	"github.com/coordd/coordd/recipes/internal/validity"
 )
 
 // do runs f while it holds what acquire returns. See Mutex.Do.
@@ -25,7 +26,7 @@ func do(ctx context.Context, acquire func(context.Context) (*Hold, error), f fun
 
 // call runs f with a context that carries the hold, and ends with it.
 func (h *Hold) call(ctx context.Context, f func(context.Context, *Hold) error) error {
-	held, stop := contexts.Merge(ctx, h.Context())
+	held, stop := contexts.Merge(ctx, h.entry.ctx)
 	defer stop()
 	return f(withNested(held, h), h)
 }
@@ -55,7 +56,8 @@ func carryToken(f func(context.Context, *Hold) error) func(context.Context, *Hol
 type nestedKey struct{}
 
 func withNested(ctx context.Context, hold *Hold) context.Context {
-	return context.WithValue(ctx, nestedKey{}, append(slices.Clip(nestedIn(ctx)), hold))
+	ctx = context.WithValue(ctx, nestedKey{}, append(slices.Clip(nestedIn(ctx)), hold))
+	return validity.NewContext(ctx, hold)
 }
 
 func nestedIn(ctx context.Context) []*Hold {

@@ -26,6 +26,7 @@ import (
 	"math"
 
 	"github.com/coordd/coordd/recipes/fence"
+	"github.com/coordd/coordd/recipes/internal/validity"
 )
 
 // Guard keeps the marks of one resource in a database. Any number of processes may use it concurrently.
@@ -101,7 +102,8 @@ func (g *Guard) Do(ctx context.Context, t fence.Token, write func(*sql.Tx) error
 // first statement. Under REPEATABLE READ, it then fixes the snapshot for the data that the lock does not protect.
 //
 // If it fails, roll tx back. The error is fence.ErrStale for a stale token, fence.ErrIncomparable for a
-// token of another cluster, resource or slot, and the database's for everything else.
+// token of another cluster, resource or slot, and the database's for everything else. If ctx comes from the token's own
+// hold, as in recipes.WithLock, Admit also fails once that hold is lost or released, with the error of its method Valid.
 func (g *Guard) Admit(ctx context.Context, tx *sql.Tx, t fence.Token) error {
 	if g.dialect.isMySQL {
 		return asRetryable(ctx, tx, g.admitMySQL(ctx, tx, t))
@@ -130,7 +132,16 @@ func (g *Guard) compare(ctx context.Context, tx *sql.Tx, t fence.Token) (stored,
 		return fence.Mark{}, fence.Mark{}, fmt.Errorf("fencesql: read the mark: %w", err)
 	}
 	raised, err = stored.Admit(t)
-	return stored, raised, err
+	if err != nil {
+		return fence.Mark{}, fence.Mark{}, err
+	}
+
+	// A later holder may have read in a transaction that it rolled back, which has left no mark. But a hold that lasts
+	// until the mark is locked has no later holder yet, and the next one must wait for this transaction.
+	if err := validity.Check(ctx, t); err != nil {
+		return fence.Mark{}, fence.Mark{}, fmt.Errorf("fencesql: %w", err)
+	}
+	return stored, raised, nil
 }
 
 // store records a transaction that has passed compare.
