@@ -55,7 +55,7 @@ declare -A needs=(
     busybox-static containerd containernetworking-plugins iptables podman runc"
   [databases]='make:build make:released make:recipes/node/node_modules make:e2e/databases/node_modules conda:mysql curl mariadb-client-core
     mariadb-server-core galera-4 pgbouncer postgresql redis-server sqlite3
-    alembic python3-django python3-mysqldb python3-psycopg python3-psycopg2 python3-pymysql python3-sqlalchemy'
+    alembic python3-aiomysql python3-asyncpg python3-django python3-mysqldb python3-psycopg python3-psycopg2 python3-pymysql python3-sqlalchemy'
   [frameworks]="make:build $libraries make:e2e/frameworks/node_modules redis-server
     python3-celery python3-django python3-fastapi python3-gunicorn python3-pytest python3-redis python3-uvicorn"
   [runtimes]="make:build $libraries conda:oldest-runtimes conda:newest-runtimes"

@@ -65,7 +65,7 @@ func testManual(t *testing.T, py, node language) {
 		{py, "manual.py", weekly, []string{"working with f1:"}},
 		{node, "manual.mjs", weekly, []string{"working with f1:"}},
 		{py, "readme.py", myapp, append(readme, "reading", "rebuilding")},
-		{node, "readme.mjs", myapp, append(readme, "reporting")},
+		{node, "readme.mjs", myapp, append(readme, "reporting", "updating alone")},
 	} {
 		path := "PATH=" + testenv.Bin(t) + ":" + os.Getenv("PATH")
 		out := run(t, c.in.dir, "env", "-i", path, "COORDD_CREDENTIALS="+c.credentials, c.in.interpreter, c.file)

@@ -61,6 +61,12 @@ var changes = map[string]change{
 	"Settings that lose a hook, a check or a blocker are invalid": {test: "TestNoSourceDropsAProtection"},
 
 	"A service stays stopped on a machine that leaves its election": {test: "TestSecondDayOfAnOutage"},
+
+	"The SQL fence refuses a hold that has ended":                   {test: "TestFormerHolderAfterARolledBackRead"},
+	"In MariaDB, a fence after a write does not fix the snapshot":   {test: "TestLateFenceHidesNoRowInMariaDB"},
+	"Python and Node reuse a session for any name":                  {test: "TestLibraries"},
+	"Python releases a cancelled block without waiting for threads": {test: "TestLibraries"},
+	"Python never releases a lock inside its `with` block":          {test: "TestLibraries"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.

@@ -28,9 +28,11 @@ Costs and limits:
 - The callers of one client queue for each name inside the process, in order. Only the first one waits in the cluster
   and shows in "coordctl locks". Each gets its own grant and token, so other hosts get their turn in between.
 - A free lock and its release cost two calls and two commits. For up to a third of ttl, its session then serves the
-  next lock of the same name. Opening and closing a session cost a call and a commit each.
+  next hold of any name. Opening and closing a session cost a call and a commit each.
+- A session serves at most 64 holds. Each leaves a key in the store until the session ends, and
+  "coordctl limit --keys" counts those keys.
 - Each hold has a session, until a client has 16. Then up to 32 holds share one, so revoking its lease ends them all.
-  A hold is also lost if its user loses the permission for another name that its shared session has had.
+  A hold is also lost if its user loses the permission for any name that its session has served.
 - With several endpoints, a wait of more than 0.5 s also polls a second member, so that a silent one does not delay the
   grant. If a client waits for more than 32 names, some or all of them poll only one member.
 - A client makes at most 208 calls at a time, each with a thread and a connection. If it waits for more than 128
