@@ -215,6 +215,15 @@ for (const [name, transaction] of transactions) {
 const commitFence = (hold) => knex.transaction((trx) => fenceTransaction(hold, trx));
 
 for (const [name, transaction] of connections) {
+  test(`two locks can be fenced at the same time with ${name}`, async () => {
+    const both = [await newHold(), await newHold()];
+    await transaction(async (db, run) => {
+      await Promise.all(both.map((hold) => fenceTransaction(hold, db)));
+      await run(insert(both[0]));
+    });
+    assert.equal(await countWrites(both[0]), 1);
+  });
+
   test(`a former holder that forgets await cannot write with ${name}`, async () => {
     const lock = randomUUID();
     const former = await endedHold(lock);

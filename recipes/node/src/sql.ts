@@ -4,7 +4,7 @@
 // of an error proves nothing. The last statement of a check is a query that has a row only if the mark is locked in an
 // open transaction. The server computes the text in that row, so a lazy query or an error does not contain it.
 //
-// recipes/python/coordd/_sql.py sends the same statements.
+// recipes/python/coordd/_sql.py makes the same checks.
 
 import { isError, messageOf, TokenError } from "./errors.js";
 import { parseToken } from "./fence.js";
@@ -28,8 +28,10 @@ interface DriverMembers {
 }
 
 interface Dialect {
-  /** Returns the statements that lock the mark for a token. The last one answers `lockedAnswer`. */
+  /** Returns the statements that lock the mark for a token. */
   check(token: string): string[];
+  /** What the result of the last one must contain, if anything. */
+  readonly answer?: string;
   /** A call that the routine refuses. */
   readonly refusal: string;
 }
@@ -83,7 +85,7 @@ export async function fenceTransaction(hold: Hold, connection: SqlConnection | R
   // even if the caller forgets await.
   const dialect = runner.dialect ?? (await askDialect(runner));
   for (const token of hold.slotTokens.length > 0 ? hold.slotTokens : [hold.token]) {
-    await lockMark(runner, dialect.check(token));
+    await lockMark(runner, dialect, token);
   }
 
   // A later holder may have read in a transaction that it rolled back, which has left no mark. But a hold that lasts
@@ -107,10 +109,11 @@ async function askDialect(runner: Runner): Promise<Dialect> {
         "the result does not contain the server's answer",
     );
   }
-  return version.startsWith(`${versionAnswer}PostgreSQL`) ? postgres : mysql;
+  return version.startsWith(`${versionAnswer}PostgreSQL`) ? postgres : mysqlFunction;
 }
 
-async function lockMark(runner: Runner, statements: string[]): Promise<void> {
+async function lockMark(runner: Runner, dialect: Dialect, token: string): Promise<void> {
+  const statements = dialect.check(token);
   let result: unknown;
   try {
     result = await runner.run(statements);
@@ -118,7 +121,7 @@ async function lockMark(runner: Runner, statements: string[]): Promise<void> {
     throw translate(error);
   }
 
-  if (!textsOf(result).includes(lockedAnswer)) {
+  if (dialect.answer && !textsOf(result).includes(dialect.answer)) {
     throw new Error(
       "the database has not confirmed the fence: " +
         "run each statement in the open transaction, not on a pool, return its result, and do not catch its errors",
@@ -127,6 +130,7 @@ async function lockMark(runner: Runner, statements: string[]): Promise<void> {
 }
 
 const postgres: Dialect = {
+  answer: lockedAnswer,
   refusal: "SELECT coordd_fence(NULL, NULL)",
 
   // The routine cannot tell whether BEGIN has run, but SAVEPOINT fails without it, also in a batch. The setting ends
@@ -143,8 +147,18 @@ const postgres: Dialect = {
   },
 };
 
-const mysql: Dialect = {
+/**
+ * A driver's connection reports every error, so the routine's own checks are enough. With a single statement, several
+ * fences can also run in one transaction at the same time.
+ */
+const mysqlConnection: Dialect = {
   refusal: "CALL coordd_fence(NULL, NULL)",
+  check: (token) => [`CALL coordd_fence(x'${hex(parseToken(token).resource)}', x'${hex(token)}')`],
+};
+
+const mysqlFunction: Dialect = {
+  answer: lockedAnswer,
+  refusal: mysqlConnection.refusal,
 
   // CALL returns no rows, so the query looks for the mark that it must have left. A locking read has no snapshot.
   // RELEASE fails unless the transaction outlasts a statement, and ROW_COUNT is -1 after a failure.
@@ -152,7 +166,7 @@ const mysql: Dialect = {
     const { cluster, epoch, shared, revision, slot, resource } = parseToken(token);
     const lowest = shared ? "write_revision" : "all_revision";
     return [
-      `CALL coordd_fence(x'${hex(resource)}', x'${hex(token)}')`,
+      ...mysqlConnection.check(token),
       "SAVEPOINT coordd_fence",
       "RELEASE SAVEPOINT coordd_fence",
       "SELECT CONCAT('coordd_mark', '=locked') AS answer FROM fence_marks " +
@@ -183,7 +197,7 @@ function runnerFor(target: SqlConnection | RunStatement): Runner {
   if (connection?.isTransaction) {
     const dialect = connection.client?.dialect;
     if (dialect === "postgresql") return inOneBatch((sql) => connection.raw(sql));
-    if (dialect === "mysql") return oneByOne(mysql, (sql) => connection.raw(sql));
+    if (dialect === "mysql") return oneByOne(mysqlConnection, (sql) => connection.raw(sql));
     throw new TypeError(`fenceTransaction needs PostgreSQL, MySQL or MariaDB, not ${dialect}`);
   }
 
@@ -193,7 +207,7 @@ function runnerFor(target: SqlConnection | RunStatement): Runner {
   // A connection of mysql2 has this method, and its pool does not. It either takes callbacks or returns promises.
   if (connection?.beginTransaction) {
     const promised = connection.promise?.() ?? connection;
-    return oneByOne(mysql, (sql) => requirePromise(promised.query(sql)));
+    return oneByOne(mysqlConnection, (sql) => requirePromise(promised.query(sql)));
   }
 
   // The pool of knex is a function too.
@@ -234,7 +248,7 @@ function translate(error: unknown): unknown {
   if (meansNoTransaction(original)) {
     return new Error(
       "fenceTransaction needs an open transaction, and all its statements must run in that transaction, " +
-        "not on a pool: begin one first",
+        "not on a pool: begin one first, and await each fence before the next",
       { cause: error },
     );
   }
