@@ -60,7 +60,8 @@ a lock delay. With KEY, as coordctl locks -w json shows it, only that holder or 
 client whose state is unknown. A plain key that blocks the lock is never deleted.
 
 A running holder notices immediately, or up to about 20 s later while a member is degraded: its Hold.Context ends, and coordctl
-run kills its command. A holder that is disconnected or frozen does not notice, and may still write when it continues.
+run kills its command. Python and Node notice at their next renewal.
+A holder that is disconnected or frozen does not notice, and may still write when it continues.
 Resources that check fencing tokens refuse such writes. For other resources, make sure that the holder has ended before you
 break its lock.
 
