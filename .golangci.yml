@@ -78,7 +78,6 @@ linters:
           files: ["!$test", "${config-path}/locksmith/internal/**"]
           deny:
             - pkg: github.com/coordd/coordd/locksmith/action
-            - pkg: github.com/coordd/coordd/locksmith/advice
             - pkg: github.com/coordd/coordd/locksmith/daemon
             - pkg: github.com/coordd/coordd/locksmith/elected
         coordctl: # coordctl does not contain the server.

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/reserved"
@@ -39,7 +39,7 @@ func (s *session) explain(doing string, err error) error {
 	refused, isRefused := errors.AsType[*slots.RefusedError](err)
 	damaged, isDamaged := errors.AsType[*slots.DamagedError](err)
 	_, isDown := errors.AsType[*diagnose.RefusedError](err)
-	advised, isAdvised := errors.AsType[*advice.Error](err)
+	advised, isAdvised := errors.AsType[*action.Error](err)
 	switch {
 	case isAdvised && len(advised.Reasons) == 0:
 		return &failure{text: "Error " + doing + ": " + text, hint: advised.Hint}

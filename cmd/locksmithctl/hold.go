@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/operator/plan"
@@ -56,11 +56,11 @@ Without a machine, hold lists the holds of the group.`,
 
 			held, err := r.actions().Hold(r.Ctx, r.Args[0], length, reason, force)
 			if unknown, ok := errors.AsType[*plan.NameError](err); ok && unknown.Found == 0 {
-				return result{}, &advice.Error{Text: err.Error(), Hint: "Check --group. For the id of a FleetLock client, add --force."}
+				return result{}, &action.Error{Text: err.Error(), Hint: "Check --group. For the id of a FleetLock client, add --force."}
 			}
 			if errors.Is(err, operator.ErrShorterHold) {
 				hint := "That hold stays. To end it, so that you can set a shorter one, run: " + r.otherCommand("unhold", r.Args[0])
-				return result{}, &advice.Error{Text: line.Printable(err.Error()), Hint: hint}
+				return result{}, &action.Error{Text: line.Printable(err.Error()), Hint: hint}
 			}
 			if err != nil {
 				return result{}, err
@@ -98,7 +98,7 @@ var unholdCommand = command{
 	Ask: func(r request) (result, error) {
 		hold, err := r.actions().Unhold(r.Ctx, r.Args[0])
 		if errors.Is(err, slots.ErrNotOnHold) {
-			return result{}, &advice.Error{Text: err.Error(), Hint: "To list the holds, run: locksmithctl --group " + input.ShellWord(r.group.Name()) + " hold"}
+			return result{}, &action.Error{Text: err.Error(), Hint: "To list the holds, run: locksmithctl --group " + input.ShellWord(r.group.Name()) + " hold"}
 		}
 		if err != nil {
 			return result{}, err

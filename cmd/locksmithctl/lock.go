@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/coordd/coordd/cmd/internal/help"
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/operator/plan"
@@ -141,11 +141,11 @@ func (r request) notHeld(name string) error {
 		isNamed := h.ID == name || slots.SameHost(h.Name(), name)
 		if isNamed && h.RestartedUnit() != "" {
 			hint := fmt.Sprintf("The machine has a slot of group %s, for the %s; %s", h.Group, h.Reason, h.HowToRelease())
-			return &advice.Error{Text: "holder does not exist", Hint: line.Printable(hint)}
+			return &action.Error{Text: "holder does not exist", Hint: line.Printable(hint)}
 		}
 		if h.ID == name && h.TakenBy == slots.TakenByOperator {
 			hint := fmt.Sprintf("%s has a slot of group %s; %s", h.Name(), h.Group, h.HowToRelease())
-			return &advice.Error{Text: "holder does not exist", Hint: line.Printable(hint)}
+			return &action.Error{Text: "holder does not exist", Hint: line.Printable(hint)}
 		}
 	}
 	return slots.ErrNotHeld

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
@@ -41,7 +41,7 @@ func (s *session) enterGroupOfNamedMachine(ctx context.Context) error {
 	if s.cmd.Name() == "unlock" { // it may find a default lock, and otherwise gives the same advice
 		return nil
 	}
-	return &advice.Error{Text: "several groups have a machine of that name", Hint: s.adviseOnGroup([]plan.Location{at})}
+	return &action.Error{Text: "several groups have a machine of that name", Hint: s.adviseOnGroup([]plan.Location{at})}
 }
 
 // isIDInGroup reports whether an agent of the session's group has this machine ID or, for unlock, a slot of the group.

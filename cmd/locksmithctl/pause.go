@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -54,9 +54,9 @@ func (r request) adviseOnUnusedGroup(unused *operator.UnusedGroupError) error {
 	hint := "To pause one of them, run: " + r.commandFor(unused.Others[0]) +
 		"\nTo pause all groups, run: " + line.Printable("locksmithctl "+r.commandLine()+" --cluster")
 	if r.dryRun {
-		return &advice.Error{Text: "this dry run has changed nothing; otherwise " + line.Printable(unused.Error()), Hint: hint}
+		return &action.Error{Text: "this dry run has changed nothing; otherwise " + line.Printable(unused.Error()), Hint: hint}
 	}
-	return &advice.Error{Text: line.Printable(unused.Error()), Hint: hint + "\nTo undo this pause, run: " + r.otherCommand("resume")}
+	return &action.Error{Text: line.Printable(unused.Error()), Hint: hint + "\nTo undo this pause, run: " + r.otherCommand("resume")}
 }
 
 const resumeForceUsage = "end a pause that has joined another, and so end both"
@@ -66,7 +66,7 @@ func (r request) adviseOnJoinedPause(err error) error {
 	if !errors.Is(err, operator.ErrJoinedPause) {
 		return err
 	}
-	return &advice.Error{Text: line.Printable(err.Error()), Hint: "If none of these reasons applies any more, repeat the command with --force."}
+	return &action.Error{Text: line.Printable(err.Error()), Hint: "If none of these reasons applies any more, repeat the command with --force."}
 }
 
 func resumeCommand(f *pflag.FlagSet) command {

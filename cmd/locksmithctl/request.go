@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/coordd/coordd/cmd/internal/diagnose"
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/storeerr"
 )
@@ -98,7 +98,7 @@ func (r request) callGroup(f func(request) error) error {
 				return failed
 			}
 		}
-		_, hasAdvice := errors.AsType[*advice.Error](err)
+		_, hasAdvice := errors.AsType[*action.Error](err)
 		if !hasAdvice && !r.searchesAllGroups() {
 			r.warnIfEmpty()
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -61,7 +61,7 @@ func (s *session) adviseOnBlackouts(dropped *operator.DroppedBlackoutsError) err
 	for _, blackout := range dropped.Blackouts {
 		keep += " --blackout " + line.Printable(input.ShellWord(blackout))
 	}
-	return &advice.Error{
+	return &action.Error{
 		Text: line.Printable(dropped.Error()),
 		Hint: "To keep them, run: " + keep + "\nTo remove all blackouts first, pause reboots and run: " + s.otherCommand("policy") + " --blackout none",
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/coordd/coordd/cmd/internal/environment"
 	"github.com/coordd/coordd/cmd/internal/variables"
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/elected"
 	"github.com/coordd/coordd/locksmith/line"
@@ -117,7 +117,7 @@ func (s *session) checkHolderNames(unit string, environ []string) error {
 	name := elected.DefaultName(unit)
 	misnamed := config.CheckFileName(path, environ, "lock-leader@"+name, "lock-timer@"+name)
 	if err := errors.Join(unknown, misnamed); err != nil {
-		return s.holderFailure(&advice.Error{Text: strings.ReplaceAll(err.Error(), "\n", "; ")})
+		return s.holderFailure(&action.Error{Text: strings.ReplaceAll(err.Error(), "\n", "; ")})
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/elected"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/retry"
@@ -32,10 +32,10 @@ func serviceLeadCommand(f *pflag.FlagSet) command {
 	lead := func(r request) (err error) {
 		q.Check, err = r.parseCheck(check)
 		if err != nil {
-			return &advice.Error{Text: "--check: " + err.Error()}
+			return &action.Error{Text: "--check: " + err.Error()}
 		}
 		if q.Deadline <= 0 {
-			return &advice.Error{Text: fmt.Sprintf("--deadline %v must be above 0", human.Duration(q.Deadline))}
+			return &action.Error{Text: fmt.Sprintf("--deadline %v must be above 0", human.Duration(q.Deadline))}
 		}
 
 		q.MachineID, _ = r.machine.Agent.Machine.ReadID() // it is optional
@@ -130,7 +130,7 @@ func (s *session) holderFailure(err error) error {
 	}
 	_, _ = daemon.SdNotify(false, "STATUS="+strings.ReplaceAll(err.Error(), "\n", "; ")) // without a service manager, nobody needs it
 	f := &failure{text: "Error: " + err.Error()}
-	if unfit, ok := errors.AsType[*advice.Error](err); ok {
+	if unfit, ok := errors.AsType[*action.Error](err); ok {
 		f.hint, f.code = unfit.Hint, exitUnfit
 	}
 	return f

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/advice"
 	"github.com/coordd/coordd/locksmith/internal/control"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
@@ -16,6 +15,17 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
+
+// Error is an error with advice. locksmithctl prints the hint on the line after the text.
+type Error struct {
+	Text    string
+	Hint    string      // what to do about it; may be empty
+	Reasons reason.List // why the machine may not go down, if that is the error
+	Cause   error       // for errors.Is; may be nil
+}
+
+func (e *Error) Error() string { return e.Text }
+func (e *Error) Unwrap() error { return e.Cause }
 
 // ErrNotRebooted marks those errors of [Machine.ExplainReboot] that are about the reboot, and not about getting a slot.
 var ErrNotRebooted = errors.New("not rebooted")
@@ -65,20 +75,20 @@ func (m *Machine) ExplainReboot(err error) error {
 
 	switch {
 	case errors.Is(err, ErrClone):
-		return &advice.Error{Text: err.Error() + ".",
+		return &Error{Text: err.Error() + ".",
 			Hint: "Each machine needs its own id: see machine-id(5). If it is this machine, run: " + unlock}
 	case errors.Is(err, ErrNotVerified):
-		return notRebootedError{&advice.Error{Text: err.Error() + ".",
+		return notRebootedError{&Error{Text: err.Error() + ".",
 			Hint: "It still has its slot. To reboot it again, run 'systemctl reboot'; locksmithd releases the slot when the machine is healthy."}}
 	case errors.Is(err, bus.ErrUncertain):
-		return notRebootedError{&advice.Error{Text: err.Error(),
+		return notRebootedError{&Error{Text: err.Error(),
 			Hint: "The machine may still shut down, so it keeps its slot. If it stays up, run: " + unlock}}
 	case hadSlot && stayedUp.Kept != nil:
-		return notRebootedError{&advice.Error{Text: err.Error(), Hint: "The slot was not released: " + stayedUp.Kept.Error() + "\nRun: " + unlock}}
+		return notRebootedError{&Error{Text: err.Error(), Hint: "The slot was not released: " + stayedUp.Kept.Error() + "\nRun: " + unlock}}
 	case isGivenUp:
-		return notRebootedError{&advice.Error{Text: err.Error(), Hint: givenUpHint(givenUp.Why), Reasons: givenUp.Why}}
+		return notRebootedError{&Error{Text: err.Error(), Hint: givenUpHint(givenUp.Why), Reasons: givenUp.Why}}
 	case errors.Is(err, ErrAgentLost):
-		return notRebootedError{&advice.Error{Text: err.Error(),
+		return notRebootedError{&Error{Text: err.Error(),
 			Hint: "The machine stays up. When locksmithd runs again, it undoes what it has begun. See: systemctl status locksmithd"}}
 	case hadSlot, isRefused:
 		return notRebootedError{m.explainRefusal(rules.Reboot, err)}
@@ -99,7 +109,7 @@ func givenUpHint(why reason.List) string {
 // explainRefusal adds advice to the error of a request that was not admitted. It leaves other errors as they are.
 func (m *Machine) explainRefusal(way rules.Way, err error) error {
 	if refused, ok := errors.AsType[*pipeline.RefusedError](err); ok {
-		return &advice.Error{Text: line.Printable(err.Error()), Hint: m.refusalHint(way, refused.Why), Reasons: refused.Why, Cause: err}
+		return &Error{Text: line.Printable(err.Error()), Hint: m.refusalHint(way, refused.Why), Reasons: refused.Why, Cause: err}
 	}
 	return err
 }

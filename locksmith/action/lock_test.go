@@ -14,7 +14,6 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/advice"
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/control"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
@@ -85,7 +84,7 @@ func TestLockOfAnotherMachineObeysItsStandbys(t *testing.T) {
 
 	testenv.Must(t, standby.Leave(t.Context(), "stopped"))
 	_, err = lock("b", false)
-	if refused, ok := errors.AsType[*advice.Error](err); !ok || !refused.Reasons.Has(reason.Standby) {
+	if refused, ok := errors.AsType[*Error](err); !ok || !refused.Reasons.Has(reason.Standby) {
 		t.Errorf("lock of the last ready candidate returns %v", err)
 	}
 	passes("b", true, "ignoring the rule standby")

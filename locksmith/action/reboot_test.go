@@ -12,7 +12,6 @@ import (
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/advice"
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/control"
@@ -231,7 +230,7 @@ func TestRebootOfUnhealthy(t *testing.T) {
 		for _, r.dryRun = range []bool{true, false} {
 			_, err := r.run()
 			r.says(err, "not healthy yet")
-			if f, ok := errors.AsType[*advice.Error](err); ok && !strings.Contains(f.Hint, "systemctl reboot") {
+			if f, ok := errors.AsType[*Error](err); ok && !strings.Contains(f.Hint, "systemctl reboot") {
 				t.Errorf("the hint is %q, want one with \"systemctl reboot\"", f.Hint)
 			}
 		}
@@ -334,7 +333,7 @@ func TestRebootWithoutADrain(t *testing.T) {
 			for _, r.dryRun = range []bool{true, false} {
 				_, err := r.run()
 				r.says(err, want)
-				if f, ok := errors.AsType[*advice.Error](err); !ok || !strings.Contains(f.Hint, "add --force") {
+				if f, ok := errors.AsType[*Error](err); !ok || !strings.Contains(f.Hint, "add --force") {
 					t.Errorf("the error %#v does not name --force", err)
 				}
 			}

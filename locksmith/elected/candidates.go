@@ -8,7 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/service/leader"
 	"github.com/coordd/coordd/locksmith/line"
@@ -23,7 +23,7 @@ func Find(ctx context.Context, store *clientv3.Client, name string) (services.Se
 		return s, err
 	}
 	if len(s.Candidates) == 0 {
-		return s, &advice.Error{Text: fmt.Sprintf("no machine is a candidate for %q", name), Hint: "'locksmithctl service list' shows the names."}
+		return s, &action.Error{Text: fmt.Sprintf("no machine is a candidate for %q", name), Hint: "'locksmithctl service list' shows the names."}
 	}
 	return s, nil
 }
@@ -58,7 +58,7 @@ func (m *Move) Run(ctx context.Context) (s services.Service, outcome string, err
 	case errors.Is(err, leader.ErrLeadsAlready):
 		return s, m.Name + ": " + leader.DescribeLeader(&s), nil
 	case err != nil:
-		return s, "", &advice.Error{Text: err.Error(), Hint: listHint(m.Name), Cause: err}
+		return s, "", &action.Error{Text: err.Error(), Hint: listHint(m.Name), Cause: err}
 	case m.DryRun:
 		return s, fmt.Sprintf("Would move %s to %s.", m.Name, line.Printable(s.Waiting[target].Holder.Host)), nil
 	}
@@ -66,7 +66,7 @@ func (m *Move) Run(ctx context.Context) (s services.Service, outcome string, err
 	s, err = move.Run(ctx, s, target)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		text := "the move has not ended in time, and may continue: " + leader.DescribeLeader(&s)
-		return s, "", &advice.Error{Text: text, Hint: listHint(m.Name), Cause: err}
+		return s, "", &action.Error{Text: text, Hint: listHint(m.Name), Cause: err}
 	}
 	if err != nil {
 		return s, "", err
@@ -88,7 +88,7 @@ func Removable(ctx context.Context, store *clientv3.Client, name, host string) (
 			continue
 		}
 		if candidate.IsReady {
-			return nil, &advice.Error{
+			return nil, &action.Error{
 				Text: line.Printable(candidate.Host) + " is ready",
 				Hint: "To take it out, run there: systemctl disable --now lock-leader@UNIT",
 			}
@@ -97,7 +97,7 @@ func Removable(ctx context.Context, store *clientv3.Client, name, host string) (
 	}
 
 	if len(chosen) == 0 {
-		return nil, &advice.Error{Text: fmt.Sprintf("%q is no candidate for %s", host, name), Hint: listHint(name)}
+		return nil, &action.Error{Text: fmt.Sprintf("%q is no candidate for %s", host, name), Hint: listHint(name)}
 	}
 	return chosen, nil
 }

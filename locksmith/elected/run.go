@@ -14,7 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/advice"
+	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/service/leader"
 	"github.com/coordd/coordd/locksmith/internal/service/timer"
@@ -25,7 +25,7 @@ import (
 )
 
 // Request asks to run a unit of this machine under a leadership or a lock. If one of its methods returns an
-// [*advice.Error], another try will not help.
+// [*action.Error], another try will not help.
 type Request struct {
 	Unit string        // such as scheduler, without .service
 	Name string        // of the election or the lock; "": that of the unit
@@ -52,7 +52,7 @@ func (q *Request) CheckTTL() error {
 	if isInRange && q.TTL%time.Second == 0 {
 		return nil
 	}
-	return &advice.Error{Text: fmt.Sprintf("--ttl is %v: give whole seconds from %v to %v",
+	return &action.Error{Text: fmt.Sprintf("--ttl is %v: give whole seconds from %v to %v",
 		human.Duration(q.TTL), human.Duration(unit.MinTTL), human.Duration(maxTTL))}
 }
 
@@ -81,7 +81,7 @@ func (q *Request) RunTimer(ctx context.Context) error {
 func (q *Request) holder() (unit.Holder, error) {
 	name := DefaultName(q.Unit)
 	if name != q.Unit { // as the instance of a template, it would name another unit
-		return unit.Holder{}, &advice.Error{Text: fmt.Sprintf("name the service %s, without .service", name)}
+		return unit.Holder{}, &action.Error{Text: fmt.Sprintf("name the service %s, without .service", name)}
 	}
 	u, err := unitNamed(q.Unit)
 	if err != nil {
@@ -97,7 +97,7 @@ func (q *Request) holder() (unit.Holder, error) {
 func unitNamed(name string) (unit.Unit, error) {
 	full := unitname.Full(name)
 	if !unitname.IsService(full) {
-		return unit.Unit{}, &advice.Error{
+		return unit.Unit{}, &action.Error{
 			Text: fmt.Sprintf("%q is not the name of a service", name),
 			Hint: "Name the service, also for a timer or a socket: report, not report.timer.",
 		}
@@ -108,7 +108,7 @@ func unitNamed(name string) (unit.Unit, error) {
 // explainUnfit marks the error of a unit that can never run under a lease. It leaves other errors as they are.
 func explainUnfit(err error) error {
 	if errors.Is(err, unit.ErrUnfit) {
-		return &advice.Error{Text: err.Error(), Cause: err}
+		return &action.Error{Text: err.Error(), Cause: err}
 	}
 	return err
 }
