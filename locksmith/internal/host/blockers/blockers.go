@@ -17,10 +17,10 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/alerts"
 	"github.com/coordd/coordd/locksmith/internal/host/boot"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
+	"github.com/coordd/coordd/locksmith/internal/host/checks"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/host/filelock"
 	"github.com/coordd/coordd/locksmith/internal/host/kubernetes"
-	"github.com/coordd/coordd/locksmith/internal/host/probe"
 	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
@@ -44,7 +44,7 @@ type Blockers struct {
 // timeout forbids it too. Logged-in users who only delay a reboot are not a blocker.
 func (b Blockers) Blocks(ctx context.Context, asked []rules.Rule) reason.List {
 	c := &b.Settings.Blockers
-	var all probe.List
+	var all checks.Probes
 	add := func(code reason.Code, ask func(context.Context) ([]string, error)) {
 		if rule := rules.Of(code); rule == "" || slices.Contains(asked, rule) { // no way may pass a blocker without a rule
 			all.Add(string(code), ask)
@@ -80,7 +80,7 @@ func (b Blockers) Blocks(ctx context.Context, asked []rules.Rule) reason.List {
 }
 
 // askAll asks all blockers at the same time.
-func askAll(ctx context.Context, all probe.List, timeout time.Duration) (reasons reason.List) {
+func askAll(ctx context.Context, all checks.Probes, timeout time.Duration) (reasons reason.List) {
 	all.Run(ctx, len(all), timeout)
 	for _, p := range all {
 		reasons = append(reasons, answerOf(reason.Code(p.Name), p.Found, p.Err)...)

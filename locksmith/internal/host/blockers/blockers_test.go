@@ -14,8 +14,8 @@ import (
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/bus/bustest"
+	"github.com/coordd/coordd/locksmith/internal/host/checks"
 	"github.com/coordd/coordd/locksmith/internal/host/hosttest"
-	"github.com/coordd/coordd/locksmith/internal/host/probe"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 )
@@ -126,7 +126,7 @@ func (m meeting) ask(ctx context.Context) ([]string, error) {
 
 func TestAllAreAskedAtOnce(t *testing.T) {
 	m := meeting{make(chan struct{}, 3), make(chan struct{})}
-	all := probe.List{{Ask: m.ask}, {Ask: m.ask}, {Ask: m.ask}}
+	all := checks.Probes{{Ask: m.ask}, {Ask: m.ask}, {Ask: m.ask}}
 	go func() {
 		for range 3 {
 			<-m.came
@@ -147,7 +147,7 @@ func talk(context.Context) (why []string, err error) {
 }
 
 func TestReasonsAreBounded(t *testing.T) {
-	r := askAll(t.Context(), probe.List{{Name: string(reason.Command), Ask: talk}}, time.Minute)
+	r := askAll(t.Context(), checks.Probes{{Name: string(reason.Command), Ask: talk}}, time.Minute)
 	if len(r) != maxReasons+2 || r[maxReasons].String() != "command: and 3 more" || r[maxReasons+1].String() != "command: no answer, so it blocks: one two" {
 		t.Errorf("the last reasons are %+v", r[min(len(r), maxReasons):])
 	}

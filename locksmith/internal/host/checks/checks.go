@@ -23,7 +23,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/boot"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/host/kubernetes"
-	"github.com/coordd/coordd/locksmith/internal/host/probe"
 	"github.com/coordd/coordd/locksmith/internal/host/statedir"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
@@ -80,7 +79,7 @@ func (k Checker) HealthAfterRestart(ctx context.Context) (instances string, err 
 	return Checker{Settings: &settings, StateDir: k.StateDir, Candidates: k.Candidates}.Health(ctx)
 }
 
-func (k Checker) check(ctx context.Context) (all probe.List) {
+func (k Checker) check(ctx context.Context) (all Probes) {
 	c := &k.Settings.Health
 	add := func(name string, check func(context.Context) error) {
 		all.Add(name, func(ctx context.Context) ([]string, error) { return nil, check(ctx) })

@@ -1,5 +1,4 @@
-// Package probe asks a machine several questions at once, each with its own timeout. A probe is one such question.
-package probe
+package checks
 
 import (
 	"context"
@@ -20,16 +19,16 @@ type Probe struct {
 	Err   error
 }
 
-// List is probes that are asked together.
-type List []Probe
+// Probes are questions about the machine that are asked together, so that a slow one does not delay the others.
+type Probes []Probe
 
 // Add appends a probe.
-func (all *List) Add(name string, ask func(context.Context) ([]string, error)) {
+func (all *Probes) Add(name string, ask func(context.Context) ([]string, error)) {
 	*all = append(*all, Probe{Name: name, Ask: ask})
 }
 
 // Run asks the probes, several at once, and each for at most timeout.
-func (all List) Run(ctx context.Context, atOnce int, timeout time.Duration) {
+func (all Probes) Run(ctx context.Context, atOnce int, timeout time.Duration) {
 	var asking errgroup.Group
 	asking.SetLimit(atOnce)
 	for i := range all {
