@@ -27,13 +27,13 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/unitname"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -125,7 +125,7 @@ func (c *Config) inGroup() string {
 
 // WithinWait returns a context that ends when the restart has waited for as long as it may.
 func (c *Config) WithinWait(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithDeadlineCause(ctx, cmp.Or(c.WaitBegan, time.Now()).Add(c.Wait), deadline.Error(c.Wait))
+	return context.WithDeadlineCause(ctx, cmp.Or(c.WaitBegan, time.Now()).Add(c.Wait), human.TimeoutError(c.Wait))
 }
 
 // NoSlot returns the [ErrNoSlot] of a wait whose context has ended. obstacle says what the restart has waited for.
@@ -272,7 +272,7 @@ func (c *Config) begin(ctx context.Context, t *turn, systemd Systemd) error {
 // restartUnit restarts the unit and watches it. Without an error it is healthy. before is its earlier state.
 func (c *Config) restartUnit(ctx context.Context, t *turn, systemd Systemd) (before systemd.Unit, err error) {
 	c.Report("Restarting " + c.Unit)
-	bounded, cancel := deadline.After(ctx, c.Deadline)
+	bounded, cancel := human.WithTimeout(ctx, c.Deadline)
 	defer cancel()
 	if u, err := systemd.Unit(bounded, c.Unit); err == nil { // without it, a skipped start may count as a failure
 		before = u

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/host/kubernetes"
+	"github.com/coordd/coordd/recipes/human"
 )
 
 const maxVariable = 1 << 10 // bytes
@@ -37,7 +37,7 @@ func (h *Host) Hooks(ctx context.Context, side string, variables map[string]stri
 		}
 		log := h.Log.With("hook", side, "program", argv[0])
 		start := time.Now()
-		bounded, cancel := deadline.After(ctx, c.Timeout)
+		bounded, cancel := human.WithTimeout(ctx, c.Timeout)
 		err := h.runHook(bounded, argv, command.Options{Env: env, Line: func(line string) { log.Info(line) }})
 		cancel()
 		if err != nil {

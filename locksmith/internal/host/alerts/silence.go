@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/human"
 )
 
 const (
@@ -38,7 +38,7 @@ func (m Silencer) Silence(ctx context.Context, self slots.Record, why string) er
 	if err != nil {
 		return fmt.Errorf("silence.matchers: %w", err)
 	}
-	ctx, cancel := deadline.After(ctx, silenceTimeout)
+	ctx, cancel := human.WithTimeout(ctx, silenceTimeout)
 	defer cancel()
 	server := silenceServer(c)
 	own, now, err := server.silencesOf(ctx, self)
@@ -74,7 +74,7 @@ func (m Silencer) Unsilence(ctx context.Context, self slots.Record, isHealthy bo
 	if !c.IsSet() {
 		return nil
 	}
-	ctx, cancel := deadline.After(ctx, silenceTimeout)
+	ctx, cancel := human.WithTimeout(ctx, silenceTimeout)
 	defer cancel()
 	server := silenceServer(c)
 	own, now, err := server.silencesOf(ctx, self)
@@ -104,7 +104,7 @@ func CheckSilence(ctx context.Context, c *config.Silence, self slots.Record) (co
 	if err != nil {
 		return nil, fmt.Errorf("silence.matchers: %w", err)
 	}
-	ctx, cancel := deadline.After(ctx, silenceTimeout)
+	ctx, cancel := human.WithTimeout(ctx, silenceTimeout)
 	defer cancel()
 	_, _, err = silenceServer(c).silencesOf(ctx, self)
 	return matchers, err
@@ -159,7 +159,7 @@ func (a alertmanager) silencesOf(ctx context.Context, self slots.Record) (own []
 
 // mayMuteAlerts reports whether alerts fire under a silence. Without an answer it says yes, and leaves time to shorten the silence.
 func (a alertmanager) mayMuteAlerts(ctx context.Context, id string) bool {
-	ctx, cancel := deadline.After(ctx, silenceTimeout/3)
+	ctx, cancel := human.WithTimeout(ctx, silenceTimeout/3)
 	defer cancel()
 	alerts, err := a.alerts(ctx, url.Values{"active": {"false"}, "silenced": {"true"}, "inhibited": {"true"}, "filter": nil, "receiver": nil})
 	return err != nil || slices.ContainsFunc(alerts, func(alert managedAlert) bool { return slices.Contains(alert.Status.SilencedBy, id) })

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/alerts"
 	"github.com/coordd/coordd/locksmith/internal/host/boot"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
@@ -106,7 +105,7 @@ func answerOf(code reason.Code, found []string, err error) (reasons reason.List)
 // before systemd 257 it lets root ignore at least root's own locks. A package manager that
 // runs counts as such a lock, although dpkg takes none.
 func Inhibitors(ctx context.Context, timeout time.Duration) reason.List {
-	ctx, cancel := deadline.After(ctx, timeout)
+	ctx, cancel := human.WithTimeout(ctx, timeout)
 	defer cancel()
 	held, err := bus.Logind{}.Inhibitors(ctx)
 	var why []string
@@ -125,7 +124,7 @@ func Inhibitors(ctx context.Context, timeout time.Duration) reason.List {
 
 // UsersBesides is the blocker for logged-in users, without the sessions of one person.
 func UsersBesides(ctx context.Context, timeout time.Duration, person bus.Person) reason.List {
-	ctx, cancel := deadline.After(ctx, timeout)
+	ctx, cancel := human.WithTimeout(ctx, timeout)
 	defer cancel()
 	why, err := askUsers(ctx, person)
 	return answerOf(reason.Users, why, err)

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/coordd/coordd/locksmith/internal/deadline"
+	"github.com/coordd/coordd/recipes/human"
 )
 
 // Probe is one blocker or health check, with its answer.
@@ -33,7 +33,7 @@ func (all Probes) Run(ctx context.Context, atOnce int, timeout time.Duration) {
 	asking.SetLimit(atOnce)
 	for i := range all {
 		asking.Go(func() error {
-			ctx, cancel := deadline.After(ctx, timeout)
+			ctx, cancel := human.WithTimeout(ctx, timeout)
 			defer cancel()
 			all[i].Found, all[i].Err = all[i].Ask(ctx)
 			return nil

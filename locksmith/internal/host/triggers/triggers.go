@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/host/boot"
 	"github.com/coordd/coordd/locksmith/internal/host/command"
 	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/recipes/human"
 )
 
 const (
@@ -106,7 +106,7 @@ const triggerTimeout = time.Minute
 
 // run runs a program with a limit for its time and for its output.
 func run(ctx context.Context, argv []string) (command.Result, error) {
-	ctx, cancel := deadline.After(ctx, triggerTimeout)
+	ctx, cancel := human.WithTimeout(ctx, triggerTimeout)
 	defer cancel()
 	r, err := command.Run(ctx, argv, command.Options{})
 	if err == nil && len(r.Stdout) >= command.MaxOutput {

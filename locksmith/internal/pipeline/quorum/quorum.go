@@ -14,11 +14,11 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/locksmith/config"
-	"github.com/coordd/coordd/locksmith/internal/deadline"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
+	"github.com/coordd/coordd/recipes/human"
 )
 
 // DefaultTimeout leaves [Guard.Check] time for an election and for members that do not answer.
@@ -63,7 +63,7 @@ func (g *Guard) Member(ctx context.Context) (string, error) {
 func (g *Guard) Check(ctx context.Context) (reasons reason.List) {
 	const maxDetail = 500 // bytes
 	timeout := cmp.Or(g.Timeout, DefaultTimeout)
-	ctx, cancel := deadline.After(ctx, timeout)
+	ctx, cancel := human.WithTimeout(ctx, timeout)
 	defer cancel()
 	details, err := g.check(ctx, min(statusTimeout, timeout/2))
 	if err != nil {
