@@ -136,7 +136,11 @@ func (m *simulated) Hooks(_ context.Context, side string, variables map[string]s
 	m.do(side + " rebooted=" + variables["REBOOTED"])
 	return m.after
 }
-func (m *simulated) Running(context.Context) machine.Release { return m.running }
+func (m *simulated) Running(context.Context) machine.Release {
+	running := m.running
+	running.Distribution = "debian" // every real machine reports one
+	return running
+}
 func (m *simulated) SetPlaceholder(context.Context) error {
 	m.placeholder = m.logindErr == nil
 	return m.logindErr

@@ -351,7 +351,6 @@ func TestUnlockDropsTheListOfAReboot(t *testing.T) {
 
 func TestUnlockOfAFailedMachineNamesWhoFollows(t *testing.T) {
 	beforeReboot(t, func(w *world, daemon *systemdtest.Unit) {
-		w.machine.running.Distribution = "debian"
 		w.rebootsWith(daemon.Fail)
 		w.later(2 * w.health.Deadline)
 		w.later(time.Minute)

@@ -452,8 +452,9 @@ func TestAdviceForAFailedMachine(t *testing.T) {
 				w.queued("two")
 				fleet, err := w.group.Snapshot(w.Context())
 				testenv.Must(t, err)
-				if got := plan.AfterUnlock(fleet, &w.agent.slot().Record, w.now); got != "Next to go down: two." {
-					t.Errorf("unlock says %q", got)
+				const want = "Next to go down, unless a health check in the settings of one fails: two."
+				if got := plan.AfterUnlock(fleet, &w.agent.slot().Record, w.now); got != want {
+					t.Errorf("unlock says %q, want %q", got, want)
 				}
 			})
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -407,10 +408,10 @@ func TestBrokenPackageIsNamedAndRepaired(t *testing.T) {
 				w.retry(r)
 				if isUnlocked {
 					w.unlock()
-					other := w.take("other", slots.TakenByOperator)
-					w.settle()
-					w.called("before", "update")
-					w.release(other)
+					_, err := w.group.Acquire(w.Context(), slots.Record{ID: "other", TakenBy: slots.TakenByOperator})
+					if !errors.Is(err, slots.ErrRefused) || !strings.Contains(err.Error(), "by one (unhealthy)") {
+						w.Fatalf("the failed machine still counts as down, but another one is told: %v", err)
+					}
 				}
 				w.runs(r, 2)
 				w.phases(slots.Updating)
