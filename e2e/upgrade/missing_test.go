@@ -63,7 +63,7 @@ func TestReleasedAgentCountsAStoppedMachine(t *testing.T) {
 			m.Want()
 			m.AwaitLog("every slot is taken: by off")
 		}
-		if plan := g.run(harness.Locksmithctl, "plan"); strings.Contains(plan, "earlier release") {
+		if plan := g.run(harness.Locksmithctl, "plan"); strings.Contains(plan, "too old") {
 			g.Errorf("the plan asks for an upgrade step:\n%s", plan)
 		}
 		if old.IsDown() || current.IsDown() {

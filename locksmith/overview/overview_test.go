@@ -2,6 +2,7 @@ package overview
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,11 +18,11 @@ import (
 
 var now = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-func kindsOf(o *Overview) (kinds []Kind) {
-	for _, f := range o.Findings {
-		kinds = append(kinds, f.Kind)
+func codesOf(o *Overview) (codes []report.Code) {
+	for _, f := range o.Problems {
+		codes = append(codes, f.Code)
 	}
-	return kinds
+	return codes
 }
 
 func TestMachinesThatNeedAPerson(t *testing.T) {
@@ -30,31 +31,31 @@ func TestMachinesThatNeedAPerson(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		machine plan.Machine
-		want    []Kind
+		want    []report.Code
 		command string
 	}{
 		"idle":                {plan.Machine{Standing: plan.Settled}, nil, ""},
 		"rebooting":           {plan.Machine{Standing: plan.Holds, Holder: slot(time.Minute, "")}, nil, ""},
-		"not back":            {plan.Machine{Standing: plan.Holds, Holder: slot(time.Hour, "")}, []Kind{MachineStuck}, "--group web unlock a"},
+		"not back":            {plan.Machine{Standing: plan.Holds, Holder: slot(time.Hour, "")}, []report.Code{report.MachineStuck}, "--group web unlock a"},
 		"of another group":    {plan.Machine{Standing: plan.Holds, Holder: slot(time.Hour, "db")}, nil, ""},
-		"missing":             {plan.Machine{Standing: plan.Missing}, []Kind{MachineMissing}, "--group web forget a"},
-		"silent":              {plan.Machine{Standing: plan.Silent}, []Kind{MachineSilent}, "--group web forget a"},
-		"failed":              {plan.Machine{Standing: plan.Settled, Failed: true}, []Kind{MachineFailed}, "explain a"},
+		"missing":             {plan.Machine{Standing: plan.Missing}, []report.Code{report.MachineMissing}, "--group web forget a"},
+		"silent":              {plan.Machine{Standing: plan.Silent}, []report.Code{report.MachineSilent}, "--group web forget a"},
+		"failed":              {plan.Machine{Standing: plan.Settled, Failed: true}, []report.Code{report.MachineFailed}, "explain a"},
 		"recovering":          {plan.Machine{Standing: plan.Settled, Failed: true, Reasons: reason.List{{Code: reason.Stabilizing}}}, nil, ""},
-		"invalid settings":    {plan.Machine{Standing: plan.Kept, Since: now, Reasons: reason.List{{Code: reason.Settings}}}, []Kind{SettingsInvalid}, "locksmithd check"},
-		"invalid for long":    {plan.Machine{Standing: plan.Kept, State: "blocked", Reasons: reason.List{{Code: reason.Settings}}}, []Kind{SettingsInvalid}, "locksmithd check"},
+		"invalid settings":    {plan.Machine{Standing: plan.Kept, Since: now, Reasons: reason.List{{Code: reason.Settings}}}, []report.Code{report.SettingsInvalid}, "locksmithd check"},
+		"invalid for long":    {plan.Machine{Standing: plan.Kept, State: "blocked", Reasons: reason.List{{Code: reason.Settings}}}, []report.Code{report.SettingsInvalid}, "locksmithd check"},
 		"starting":            {plan.Machine{Standing: plan.Settled, Undecided: true, Since: now}, nil, ""},
-		"its trigger fails":   {plan.Machine{Standing: plan.Settled, Undecided: true, Since: now.Add(-time.Hour)}, []Kind{TriggerFails}, "locksmithd check"},
+		"its trigger fails":   {plan.Machine{Standing: plan.Settled, Undecided: true, Since: now.Add(-time.Hour)}, []report.Code{report.TriggerFails}, "locksmithd check"},
 		"waits for a day":     {plan.Machine{Standing: plan.Kept, WantedSince: now.Add(-24 * time.Hour)}, nil, ""},
-		"waits for two weeks": {plan.Machine{Standing: plan.Kept, WantedSince: now.Add(-OverdueAfter - time.Second)}, []Kind{RebootOverdue}, "explain a"},
+		"waits for two weeks": {plan.Machine{Standing: plan.Kept, WantedSince: now.Add(-report.OverdueAfter - time.Second)}, []report.Code{report.RebootOverdue}, "explain a"},
 	} {
 		c.machine.ID = "a"
 		o := &Overview{}
 		o.addGroup(&plan.Plan{Group: "web", Machines: []plan.Machine{c.machine}}, rollout.DefaultStuckAfter, now)
-		if !slices.Equal(kindsOf(o), c.want) {
-			t.Errorf("%s: the findings are %+v, want the kinds %v", name, o.Findings, c.want)
-		} else if c.want != nil && !slices.ContainsFunc(o.Findings[0].Advice, func(a Advice) bool { return strings.HasSuffix(a.Command, c.command) }) {
-			t.Errorf("%s: the advice is %+v, want %s", name, o.Findings[0].Advice, c.command)
+		if !slices.Equal(codesOf(o), c.want) {
+			t.Errorf("%s: the findings are %+v, want the codes %v", name, o.Problems, c.want)
+		} else if c.want != nil && !slices.ContainsFunc(o.Problems[0].Advice, func(a report.Advice) bool { return strings.HasSuffix(a.Command, c.command) }) {
+			t.Errorf("%s: the advice is %+v, want %s", name, o.Problems[0].Advice, c.command)
 		}
 	}
 }
@@ -90,13 +91,13 @@ func TestOperatorMayShareAMember(t *testing.T) {
 	fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{
 		"db": {Agents: []slots.Status{{ID: "vm", Member: "n1"}, {ID: "host", Member: "n1"}}},
 	}}
-	for source, want := range map[slots.ClaimSource][]Kind{slots.ClaimSetting: {MemberShared}, slots.ClaimOperator: nil} {
+	for source, want := range map[slots.ClaimSource][]report.Code{slots.ClaimSetting: {report.MemberShared}, slots.ClaimOperator: nil} {
 		o := &Overview{}
 		o.addClaims([]slots.MemberClaim{
 			{Member: "n1", Machine: "vm", Source: slots.ClaimOperator}, {Member: "n1", Machine: "host", Source: source},
 		}, fleet)
-		if !slices.Equal(kindsOf(o), want) {
-			t.Errorf("with a claim of the source %s, the findings are %+v", source, o.Findings)
+		if !slices.Equal(codesOf(o), want) {
+			t.Errorf("with a claim of the source %s, the findings are %+v", source, o.Problems)
 		}
 	}
 }
@@ -114,8 +115,8 @@ func TestProblemOfARunningRolloutShows(t *testing.T) {
 		Brief:    report.Brief{Rollout: rollout.Rollout{ID: "r1", Group: "web"}, State: report.Running},
 		Problems: []report.Problem{{Kind: report.KindFailed, Hostname: "web-3", Why: "its drain has failed"}},
 	})
-	if !slices.Equal(kindsOf(o), []Kind{RolloutFailed}) || o.Findings[0].Why != "web-3: its drain has failed" {
-		t.Errorf("the findings are %+v", o.Findings)
+	if !slices.Equal(codesOf(o), []report.Code{report.RolloutFailed}) || o.Problems[0].Why != "web-3: its drain has failed" {
+		t.Errorf("the findings are %+v", o.Problems)
 	}
 }
 
@@ -123,8 +124,15 @@ func TestProblemOfARunningRolloutShows(t *testing.T) {
 func TestStatusKnowsTheCodes(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/problems.md")
 	testenv.Must(t, err)
-	for code := range kinds {
-		if !strings.Contains(string(page), "### `"+string(code)+"`") {
+	source, err := os.ReadFile("../operator/report/problem.go")
+	testenv.Must(t, err)
+
+	codes := regexp.MustCompile(`Code = "(\w+)"`).FindAllStringSubmatch(string(source), -1)
+	if len(codes) == 0 {
+		t.Fatal("problem.go has no codes")
+	}
+	for _, match := range codes {
+		if code := match[1]; !strings.Contains(string(page), "### `"+code+"`") {
 			t.Errorf("the status does not know the code %s", code)
 		}
 	}
@@ -146,8 +154,8 @@ func TestRolloutSharesARootOnlyForTheSameCause(t *testing.T) {
 		o := &Overview{}
 		o.addGroup(&plan.Plan{Group: "web", Machines: []plan.Machine{c.machine}}, rollout.DefaultStuckAfter, now)
 		o.addRollout(&report.Report{Problems: []report.Problem{c.problem}})
-		if got := o.Findings[0].Root == o.Findings[1].Root; got != c.want {
-			t.Errorf("%s: the findings are %+v", name, o.Findings)
+		if got := o.Problems[0].Root == o.Problems[1].Root; got != c.want {
+			t.Errorf("%s: the findings are %+v", name, o.Problems)
 		}
 	}
 }
@@ -159,7 +167,7 @@ func TestMachinesWithOneReasonShareARoot(t *testing.T) {
 		{ID: "b", Kind: report.KindRefused, Why: "its agent is too old"},
 		{ID: "c", Kind: report.KindRefused, Why: "rollouts.reboot is off"},
 	}})
-	if f := o.Findings; f[0].Root != f[2].Root || f[0].Root == f[1].Root || f[0].Why != "a, c: rollouts.reboot is off" {
+	if f := o.Problems; f[0].Root != f[2].Root || f[0].Root == f[1].Root || f[0].Why != "a, c: rollouts.reboot is off" {
 		t.Errorf("the findings are %+v", f)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // same reason. names has those machines by root.
 func (o *Overview) rootsOf(r *report.Report) (roots []string, names map[string][]string) {
 	isKnown := map[string]bool{}
-	for _, f := range o.Findings {
+	for _, f := range o.Problems {
 		isKnown[f.Root] = true
 	}
 	names = map[string][]string{}
@@ -27,7 +27,7 @@ func (o *Overview) rootsOf(r *report.Report) (roots []string, names map[string][
 	return roots, names
 }
 
-// rootOf returns [Finding.Root] for a problem. The plan of a group and the report of a rollout find the same cause
+// rootOf returns the root for a problem. The plan of a group and the report of a rollout find the same cause
 // independently, and may describe it in different words.
 func rootOf(group string, p *report.Problem) string {
 	var finding reason.Reason

@@ -70,11 +70,11 @@ func TestRefusalsOfUpdates(t *testing.T) {
 	s := inMemory(t, 5)
 	agents := s.fleet.Groups["web"].Agents
 	agents[0].Rollouts = nil
-	agents[2].Rollouts.KnowsUpdates = true
+	agents[2].Rollouts.Restart = []string{"upgrade.service"}
 	agents[3].Rollouts = &slots.Consent{KnowsUpdates: true, Update: "upgrade.service"}
 	agents[4].Rollouts = &slots.Consent{KnowsUpdates: true, Update: "upgrade.service", WithoutUsers: true}
 	v := s.start(Request{Update: true})
-	for i, why := range []string{"too old", "too old", "rollouts.update", "rollouts.without_users", ""} {
+	for i, why := range []string{"too old", "rollouts.update", "rollouts.update", "rollouts.without_users", ""} {
 		if p := v.Targets[i].Progress; !strings.Contains(p.Why, why) || (p.State == Refused) != (why != "") {
 			t.Errorf("machine %d has %+v, want the refusal %q", i, p, why)
 		}

@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/overview"
+	"github.com/coordd/coordd/locksmith/operator/report"
 )
 
 // trends are the alerts that need a history of measurements. One look at a cluster cannot find them.
@@ -88,7 +88,7 @@ func TestThresholdsAreThoseOfTheAlerts(t *testing.T) {
 		"CoorddLimitNearlyReached": fmt.Sprintf("> %v", nearlyFullPercent/100.0),
 		"CoorddDiskNearlyFull":     fmt.Sprintf("/ %d, %de6)", diskRoomDivisor, minDiskRoomBytes/1_000_000),
 		"CoorddFragmented":         fmt.Sprintf("> %de8) < 0.5", minFragmentedBytes/100_000_000),
-		"RebootOverdue":            fmt.Sprintf("[%vd]", overview.OverdueAfter.Hours()/24),
+		"RebootOverdue":            fmt.Sprintf("[%vd]", report.OverdueAfter.Hours()/24),
 	} {
 		if !strings.Contains(alerts[name].Expr, want) {
 			t.Errorf("the alert %s lacks %q: %s", name, want, alerts[name].Expr)

@@ -8,7 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/overview"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/input"
@@ -47,7 +47,7 @@ func addFormerMembers(f *facts, found *findings) {
 		}
 		found.add(Problem{
 			Code: ClaimWithoutMember, Subject: c.Machine,
-			Summary: fleetKindOf(ClaimWithoutMember).summary(overview.Finding{Subject: c.Machine}),
+			Summary: fleetKindOf(ClaimWithoutMember).summary(report.Problem{Subject: c.Machine}),
 			Cause: fmt.Sprintf("its claim is for %s with the ID %s, from before that member was removed, rebuilt or restored. "+
 				"If the machine still runs a member, its reboots can cost the quorum", c.Member, c.MemberID),
 			Remedy:   claimSuccessor + " Then remove the old claim: locksmithctl members forget " + input.ShellWord(c.MemberID+"/"+c.Machine),

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -17,8 +18,8 @@ func claim(memberID, machine string, source slots.ClaimSource) slots.MemberClaim
 
 // loseAgent makes the agent vanish that has claimed n3.
 func loseAgent(f *facts) {
-	finding(ClaimWithoutAgent)(f)
-	f.fleet.value.Findings[0].Member = "3"
+	finding(report.ClaimWithoutAgent)(f)
+	f.fleet.value.Problems[0].Member = "3"
 }
 
 func TestClaimMattersWhileItsMemberVotes(t *testing.T) {
@@ -38,7 +39,7 @@ func TestClaimMattersWhileItsMemberVotes(t *testing.T) {
 		c.change(f)
 
 		problems := judge(f).Problems
-		if slices.ContainsFunc(problems, func(p Problem) bool { return p.Code == ClaimWithoutAgent }) != c.want {
+		if slices.ContainsFunc(problems, func(p Problem) bool { return p.Code == report.ClaimWithoutAgent }) != c.want {
 			t.Errorf("%s: the problems are %+v", name, problems)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/overview"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -52,9 +52,9 @@ func judgeRollouts(f *facts, found *findings) (State, string) {
 
 // addFindings adds the findings of locksmith that belong to an area.
 func addFindings(f *facts, area Area, found *findings) {
-	for _, finding := range f.fleet.value.Findings {
-		kind := fleetKindOf(Code(finding.Code))
-		if kind.Area != area || kind.Code == ClaimWithoutAgent && !claimMatters(f, found, finding.Member) {
+	for _, finding := range f.fleet.value.Problems {
+		kind := fleetKindOf(finding.Code)
+		if kind.Area != area || kind.Code == report.ClaimWithoutAgent && !claimMatters(f, found, finding.Member) {
 			continue
 		}
 
@@ -82,7 +82,7 @@ func (f *findings) shareRoot(member, root string) {
 }
 
 // summary returns the headline with the names of a finding.
-func (k fleetKind) summary(f overview.Finding) string {
+func (k fleetKind) summary(f report.Problem) string {
 	group := "any group"
 	if f.Group != "" {
 		group = "group " + f.Group

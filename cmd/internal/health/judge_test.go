@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/coordd/coordd/cmd/internal/secrets"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/overview"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -79,7 +80,7 @@ func alarm(kind pb.AlarmType, id uint64) func(*facts) {
 
 func finding(code Code) func(*facts) {
 	return func(f *facts) {
-		f.fleet.value.Findings = []overview.Finding{{Code: string(code), Group: "web", Subject: "x", Advice: []overview.Advice{{When: "now", Command: "mend x"}}}}
+		f.fleet.value.Problems = []report.Problem{{Code: code, Group: "web", Subject: "x", Advice: []report.Advice{{When: "now", Command: "mend x"}}}}
 	}
 }
 
@@ -183,23 +184,23 @@ var troubles = []struct {
 	}, "web-2 while another machine leads"},
 	{ServicePartFailed, func(f *facts) { f.services.value.items[0].Candidates[0].Report.FailedParts = "x is failed" }, "x is failed"},
 	{ServiceSettingConflict, func(f *facts) { f.services.value.items[0].Candidates[0].Report.Conflict = "RootImage=" }, "RootImage="},
-	{MachineFailed, finding(MachineFailed), "mend x  # now"},
-	{MachineUnhealthy, finding(MachineUnhealthy), "x of group web"},
-	{AgentsOutdated, finding(AgentsOutdated), "agents of group web"},
-	{MachineStuck, finding(MachineStuck), "x of group web"},
-	{MachineMissing, finding(MachineMissing), "x of group web"},
-	{MachineSilent, finding(MachineSilent), "x of group web"},
-	{SettingsInvalid, finding(SettingsInvalid), "x of group web"},
-	{TriggerFails, finding(TriggerFails), "x of group web"},
-	{RebootOverdue, finding(RebootOverdue), "14d"},
-	{RebootsPaused, finding(RebootsPaused), "group web"},
-	{RecordDamaged, finding(RecordDamaged), "key x"},
-	{MemberShared, finding(MemberShared), "mend x"},
-	{ClaimWithoutAgent, loseAgent, "Member x is claimed"},
+	{report.MachineFailed, finding(report.MachineFailed), "mend x  # now"},
+	{report.MachineUnhealthy, finding(report.MachineUnhealthy), "x of group web"},
+	{report.AgentsOutdated, finding(report.AgentsOutdated), "agents of group web"},
+	{report.MachineStuck, finding(report.MachineStuck), "x of group web"},
+	{report.MachineMissing, finding(report.MachineMissing), "x of group web"},
+	{report.MachineSilent, finding(report.MachineSilent), "x of group web"},
+	{report.SettingsInvalid, finding(report.SettingsInvalid), "x of group web"},
+	{report.TriggerFails, finding(report.TriggerFails), "x of group web"},
+	{report.RebootOverdue, finding(report.RebootOverdue), "14d"},
+	{report.RebootsPaused, finding(report.RebootsPaused), "group web"},
+	{report.RecordDamaged, finding(report.RecordDamaged), "key x"},
+	{report.MemberShared, finding(report.MemberShared), "mend x"},
+	{report.ClaimWithoutAgent, loseAgent, "Member x is claimed"},
 	{ClaimWithoutMember, func(f *facts) { f.claims.value = []slots.MemberClaim{claim("4", "x", slots.ClaimOperator)} }, "locksmithctl members forget 4/x"},
-	{RolloutFailed, finding(RolloutFailed), "Rollout x"},
-	{RolloutStuck, finding(RolloutStuck), "Rollout x"},
-	{RolloutPaused, finding(RolloutPaused), "Rollout x"},
+	{report.RolloutFailed, finding(report.RolloutFailed), "Rollout x"},
+	{report.RolloutStuck, finding(report.RolloutStuck), "Rollout x"},
+	{report.RolloutPaused, finding(report.RolloutPaused), "Rollout x"},
 }
 
 // keepYoung moves what else is at its threshold a second ahead.
@@ -329,8 +330,8 @@ func TestWhatCannotBeSeenIsUnknown(t *testing.T) {
 func TestWorstProblemComesFirst(t *testing.T) {
 	f := healthy()
 	f.silence(3)
-	finding(MachineFailed)(f)
-	if r := judge(f); r.State != Critical || len(r.Problems) != 2 || r.Problems[0].Code != MachineFailed {
+	finding(report.MachineFailed)(f)
+	if r := judge(f); r.State != Critical || len(r.Problems) != 2 || r.Problems[0].Code != report.MachineFailed {
 		t.Errorf("the report is %+v", r)
 	}
 }
@@ -350,11 +351,11 @@ func TestOtherPeoplesTextStaysText(t *testing.T) {
 
 func TestOneCauseIsOneProblem(t *testing.T) {
 	f := healthy()
-	explain := overview.Advice{When: "first", Command: "explain"}
-	f.fleet.value.Findings = []overview.Finding{
-		{Code: string(RolloutFailed), Subject: "r1", Root: "a", Advice: []overview.Advice{explain, {When: "then", Command: "retry"}}},
-		{Code: string(MachineFailed), Subject: "a", Root: "a", Advice: []overview.Advice{explain}},
-		{Code: string(MachineFailed), Subject: "b", Root: "b"},
+	explain := report.Advice{When: "first", Command: "explain"}
+	f.fleet.value.Problems = []report.Problem{
+		{Code: report.RolloutFailed, Subject: "r1", Root: "a", Advice: []report.Advice{explain, {When: "then", Command: "retry"}}},
+		{Code: report.MachineFailed, Subject: "a", Root: "a", Advice: []report.Advice{explain}},
+		{Code: report.MachineFailed, Subject: "b", Root: "b"},
 	}
 	r := judge(f)
 	shown := r.Distinct()
@@ -374,14 +375,14 @@ func TestHeadlinesOfFindings(t *testing.T) {
 		code                 Code
 		subject, group, want string
 	}{
-		{MachineFailed, "a", "web", "Machine a of group web has failed."},
-		{MachineFailed, "{group}", "web", "Machine {group} of group web has failed."},
-		{RebootsPaused, "", "web", "No machine of group web reboots."},
-		{RebootsPaused, "", "", "No machine of any group reboots."},
+		{report.MachineFailed, "a", "web", "Machine a of group web has failed."},
+		{report.MachineFailed, "{group}", "web", "Machine {group} of group web has failed."},
+		{report.RebootsPaused, "", "web", "No machine of group web reboots."},
+		{report.RebootsPaused, "", "", "No machine of any group reboots."},
 		{"without_a_row", "a", "web", "Machine a of group web is stuck."},
 	} {
 		f := healthy()
-		f.fleet.value.Findings = []overview.Finding{{Code: string(c.code), Subject: c.subject, Group: c.group}}
+		f.fleet.value.Problems = []report.Problem{{Code: c.code, Subject: c.subject, Group: c.group}}
 		if got := judge(f).Problems; len(got) != 1 || got[0].Summary != c.want {
 			t.Errorf("%s: the problems are %+v, want one with the summary %q", c.code, got, c.want)
 		}
@@ -392,7 +393,7 @@ func TestLostHostIsOneProblem(t *testing.T) {
 	for member, want := range map[string]int{"n3": 1, "n2": 2, "": 2} {
 		f := healthy()
 		f.silence(3)
-		f.fleet.value.Findings = []overview.Finding{{Code: string(MachineMissing), Subject: "n3", Root: "a", Member: member}}
+		f.fleet.value.Problems = []report.Problem{{Code: report.MachineMissing, Subject: "n3", Root: "a", Member: member}}
 		if got := judge(f).Distinct(); len(got) != want {
 			t.Errorf("the machine has run the member %q: the problems are %+v, want %d", member, got, want)
 		}

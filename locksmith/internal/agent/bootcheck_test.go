@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd/systemdtest"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/overview"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -125,8 +126,8 @@ func TestStatusWarnsOfAFailedDaemonBeforeTheDeadline(t *testing.T) {
 			w.later(2 * time.Second)
 			status, err := overview.Read(w.Context(), w.client, "test/"+w.Name(), w.now)
 			testenv.Must(w, err)
-			if w.phases(slots.Verifying); len(status.Findings) > 0 {
-				w.Errorf("%s, the status has %+v", when, status.Findings)
+			if w.phases(slots.Verifying); len(status.Problems) > 0 {
+				w.Errorf("%s, the status has %+v", when, status.Problems)
 			}
 		}
 
@@ -139,7 +140,7 @@ func TestStatusWarnsOfAFailedDaemonBeforeTheDeadline(t *testing.T) {
 		w.machine.sick = ""
 		daemon.Fail()
 		w.later(2 * time.Second)
-		if why := w.advises(overview.MachineUnhealthy, "explain one", agentLog); !strings.Contains(why, webIsDown) {
+		if why := w.advises(report.MachineUnhealthy, "explain one", agentLog); !strings.Contains(why, webIsDown) {
 			w.Errorf("the status says %q, want %q", why, webIsDown)
 		}
 

@@ -38,7 +38,7 @@ func (f *fleet) readStatus(*node) bool {
 	for _, after := range []time.Duration{0, 2 * rollout.DefaultStuckAfter} {
 		status, err := overview.Read(f.Context(), f.client, slots.DefaultPrefix, time.Now().Add(after))
 		f.check(err)
-		for _, finding := range status.Findings {
+		for _, finding := range status.Problems {
 			for _, advice := range finding.Advice {
 				if !slices.Contains(f.printed, advice.Command) {
 					f.printed = append(f.printed, advice.Command)

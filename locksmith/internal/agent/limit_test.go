@@ -11,6 +11,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/overview"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -32,15 +33,15 @@ func (w *world) becomes(sick string) {
 }
 
 // advises checks the commands that 'coordctl status' prints for a kind of finding, and returns its cause.
-func (w *world) advises(kind overview.Kind, want ...string) string {
+func (w *world) advises(code report.Code, want ...string) string {
 	w.Helper()
 	status, err := overview.Read(w.Context(), w.client, "test/"+w.Name(), w.now)
 	testenv.Must(w, err)
-	i := slices.IndexFunc(status.Findings, func(f overview.Finding) bool { return f.Kind == kind })
-	if i < 0 || !slices.EqualFunc(status.Findings[i].Advice, want, func(a overview.Advice, end string) bool { return strings.HasSuffix(a.Command, end) }) {
-		w.Fatalf("the findings are %+v, want one of kind %d with %q", status.Findings, kind, want)
+	i := slices.IndexFunc(status.Problems, func(f report.Problem) bool { return f.Code == code })
+	if i < 0 || !slices.EqualFunc(status.Problems[i].Advice, want, func(a report.Advice, end string) bool { return strings.HasSuffix(a.Command, end) }) {
+		w.Fatalf("the findings are %+v, want one with the code %s and %q", status.Problems, code, want)
 	}
-	return status.Findings[i].Why
+	return status.Problems[i].Why
 }
 
 const agentLog = "journalctl -u locksmithd"
@@ -51,7 +52,7 @@ func TestBrokenMachineIsDown(t *testing.T) {
 		two.machine.wanted = []string{"libc"}
 		two.rebooted(0)
 		two.why("one (unhealthy)")
-		two.advises(overview.MachineUnhealthy, "explain one", agentLog, "forget one")
+		two.advises(report.MachineUnhealthy, "explain one", agentLog, "forget one")
 		one.becomes("")
 		two.rebooted(1)
 	})
@@ -61,7 +62,7 @@ func TestStatusNamesThePolicyForBrokenMachines(t *testing.T) {
 	inRollouts(t, func(w *world) {
 		w.setPolicy(func(p *slots.Policy) { p.SoakSeconds, p.IgnoreMissing = 600, true })
 		w.becomes("nginx is down")
-		w.advises(overview.MachineUnhealthy, "explain one", agentLog, "policy --count-missing")
+		w.advises(report.MachineUnhealthy, "explain one", agentLog, "policy --count-missing")
 	})
 }
 
@@ -446,7 +447,7 @@ func TestAdviceForAFailedMachine(t *testing.T) {
 		t.Run(outlook, func(t *testing.T) {
 			inUpdates(t, func(w *world) {
 				fail(w)
-				if why := w.advises(overview.MachineFailed, "explain one", agentLog, "unlock one"); !strings.HasSuffix(why, outlook) {
+				if why := w.advises(report.MachineFailed, "explain one", agentLog, "unlock one"); !strings.HasSuffix(why, outlook) {
 					t.Errorf("the cause is %q", why)
 				}
 				w.queued("two")

@@ -23,7 +23,7 @@ type Settings struct {
 	// GapEnd is when the agent last found the store away, full or restored. A command is too young to know.
 	GapEnd time.Time `json:"gap_end,omitzero"`
 
-	// TakesReboots says that the running agent answers POST /reboot. Those of earlier releases do not.
+	// TakesReboots says that the running agent answers POST /reboot. Only the locksmithctl of release e50cfaa0 reads it.
 	TakesReboots bool `json:"takes_reboots,omitempty"`
 
 	Source Source `json:"-"`

@@ -105,7 +105,7 @@ func TestRolloutsOnly(t *testing.T) {
 func TestOutdatedAgentsStopUpdates(t *testing.T) {
 	wantRefusal := func(f *fleet, err error) {
 		f.Helper()
-		if !errors.Is(err, rollout.ErrConflict) || !strings.HasSuffix(err.Error(), "05156552 first: old") {
+		if !errors.Is(err, rollout.ErrConflict) || !strings.HasSuffix(err.Error(), "e50cfaa0 first: old") {
 			f.Errorf("the error is %v, want a conflict that names the agent", err)
 		}
 	}

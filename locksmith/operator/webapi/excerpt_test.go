@@ -25,7 +25,7 @@ func documents(machines int) (*plan.Plan, *report.Report) {
 		p.Machines = append(p.Machines, plan.Machine{ID: id, Hostname: name, Standing: plan.Waits})
 		r.Targets = append(r.Targets, report.Machine{Name: name, ID: id, Hostname: name, State: rollout.Waiting})
 	}
-	p.Outdated, p.IgnoreDefault, p.SharedMembers = names, names, plan.SharedMembers{"m1": names}
+	p.Outdated, p.SharedMembers = names, plan.SharedMembers{"m1": names}
 	r.Unforeseen, r.Unaffected.OwnRequests = names, names
 	r.Kernels, r.LeftOut = []report.Kernel{{Machines: names}}, []report.LeftOut{{Machines: names}}
 	return p, r

@@ -27,7 +27,7 @@ func TestStatusOfALargeOutageStaysShort(t *testing.T) {
 	for i := range 5000 {
 		name := fmt.Sprint("web-", i)
 		report.Problems = append(report.Problems, health.Problem{
-			Code: health.MachineMissing, Severity: health.Warning, Subject: name, Summary: "Machine " + name + " is missing.",
+			Code: "machine_missing", Severity: health.Warning, Subject: name, Summary: "Machine " + name + " is missing.",
 			Cause: strings.Repeat("word ", 30), Remedy: "Repair it.", Commands: []string{"locksmithctl forget " + name},
 		})
 	}
