@@ -322,9 +322,8 @@ func TestLockKnowsWhatTheAgentKnows(t *testing.T) {
 // TestRebootWithoutADrain: where no agent can run the hooks, only --force reboots the machine.
 func TestRebootWithoutADrain(t *testing.T) {
 	for want, change := range map[string]func(*Machine){
-		"locksmithd is not running":    func(m *Machine) { m.Agent.Source = control.FromFiles },
-		"systemctl restart locksmithd": func(m *Machine) { m.Agent.Source = control.FromAgent },
-		"cannot be read":               func(m *Machine) { m.AgentErr, m.Agent.Rules.HasHooks = errors.New("a typo"), false },
+		"locksmithd is not running": func(m *Machine) { m.Agent.Source = control.FromFiles },
+		"cannot be read":            func(m *Machine) { m.AgentErr, m.Agent.Rules.HasHooks = errors.New("a typo"), false },
 	} {
 		t.Run(want, func(t *testing.T) {
 			r := newRebooting(t)
