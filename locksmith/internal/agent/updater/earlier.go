@@ -8,16 +8,23 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
-// An update can replace an agent that kept no list of daemons. The new agent then judges that update.
+// An update can replace the agent itself. Earlier releases kept no list of daemons, only the names of some services. This file builds
+// a list from those names, so that the new agent can check the update that has installed it.
 
-// adoptDaemons makes the first list of a machine that has begun an update under such an agent.
+// adoptDaemons makes the list of daemons if it is missing although the machine may have begun an update.
 func (u *Updater) adoptDaemons(ctx context.Context, now time.Time) {
-	hasBegun := u.IsUnverified() || !u.journal.Updated.IsZero() || u.journal.IsDrained()
-	if u.Settings.Rollouts.Update == "" || !hasBegun || u.journal.HasDaemons() {
+	if u.Settings.Rollouts.Update == "" || u.journal.HasDaemons() {
 		return
 	}
 
-	list, err := u.daemons().Record(ctx, u.addEarlier(nil, u.journal.EarlierServices(u.IsUnverified())), now)
+	// A drain counts too, because it may be the beginning of the first update.
+	hasUpdated := u.IsUnverified() || !u.journal.Updated.IsZero()
+	if !hasUpdated && !u.journal.IsDrained() {
+		return
+	}
+
+	earlier := u.addEarlier(nil, u.journal.EarlierServices(u.IsUnverified()))
+	list, err := u.daemons().Record(ctx, earlier, now)
 	if err != nil {
 		u.Warn("cannot record the services that the last update must not break", err)
 		return
@@ -27,7 +34,8 @@ func (u *Updater) adoptDaemons(ctx context.Context, now time.Time) {
 	u.noteDrain(ctx)
 }
 
-// addEarlier adds services of which an earlier agent or unit has kept only the names. Hooks may have stopped any of them.
+// addEarlier adds services to a list by name, as daemons that must run. They replace entries that would not count against the update.
+// The hooks of a drain may have stopped any of them.
 func (u *Updater) addEarlier(list daemons.List, names []string) daemons.List {
 	for _, name := range names {
 		list = slices.DeleteFunc(list, func(d daemons.Daemon) bool { return d.Name == name && !d.Counts() })

@@ -12,13 +12,16 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
-// An update fails if its unit fails, if the machine is not healthy in time, or if somebody removes its packages before the
-// machine is healthy. No health check ends such a failure: what has mended this machine would not mend the next machine.
+// This file records that an update has failed, and says what may happen next.
+//
+// An update fails if its unit fails, if the machine is not healthy in time, or if somebody rolls its packages back before the
+// machine is healthy. Passing health checks do not end such a failure: whatever has fixed this machine would not fix the next one.
 // Only a retry or an unlock ends it.
 
 // Fail records that the installed update has failed.
 func (u *Updater) Fail(failure string, now time.Time) { u.saveFailure(u.journal.Update, failure, now) }
 
+// saveFailure saves a record as failed. The packages of a failed update are no longer checked for a rollback.
 func (u *Updater) saveFailure(record journal.Update, failure string, now time.Time) {
 	record.Failure = failure
 	record.NeedsRepair = true
@@ -34,6 +37,8 @@ func (u *Updater) whyFailed(record *journal.Update) reason.List {
 	if record.Phase() != journal.UpdateFailed {
 		return nil
 	}
+
+	// Operators expect a failed machine to be drained, so tell them if it is not.
 	why := record.WhyFailed()
 	if record.UndrainsFirst && !u.journal.IsDrained() {
 		why = append(why, reason.New(reason.Other, "the machine is not drained, because its checks need its after hooks"))
@@ -41,8 +46,8 @@ func (u *Updater) whyFailed(record *journal.Update) reason.List {
 	return why
 }
 
-// WhyNoReboot returns the failure of the update, unless a retry is requested. If a retry ends before its unit has started,
-// the machine must not go on for its own triggers: its new kernel may be half installed.
+// WhyNoReboot returns the failure of the update, unless a retry is requested. A machine whose update has failed must not reboot
+// for its own triggers, even if a retry ends before its unit has started: its new kernel may be half installed.
 func (u *Updater) WhyNoReboot() reason.List {
 	if u.participant.RequestsUpdate() {
 		return nil
@@ -68,26 +73,34 @@ func (u *Updater) IsRepair() bool {
 	if u.journal.Update.NeedsRepair {
 		return true
 	}
-	return u.participant.RequestsUpdate() && u.participant.HasRelapsed() && u.canary.Verdict() != health.MayServe
+
+	// A machine that has relapsed may still serve. It is out of service only if its checks say so.
+	isRetryAfterRelapse := u.participant.RequestsUpdate() && u.participant.HasRelapsed()
+	return isRetryAfterRelapse && u.canary.Verdict() != health.MayServe
 }
 
-// QueueAgain lets the checks end the slot of a failed update whose retry has no room. The machine then queues like any other.
-// Only an operator gives work to a drained machine whose packages may be half installed, so for such a machine QueueAgain
-// returns advice instead.
+// QueueAgain is for a failed update whose retry must wait, because too many machines are down. It accepts the failure, so that the
+// machine releases its slot once it passes its checks, and then queues for the retry like any other.
+//
+// If hooks have drained the machine, QueueAgain changes nothing, and returns advice. The packages may be half installed, so only
+// an operator may send traffic to it again.
 func (u *Updater) QueueAgain(now time.Time) reason.List {
 	if u.Phase() != journal.UpdateFailed {
 		return nil
 	}
+
 	if u.journal.IsDrained() && len(u.Settings.HooksOf("before")) > 0 {
 		const advice = "its checks show no lasting outage, so it may be serving; repair the other machine, or unlock this one to undrain it"
 		return reason.List{reason.New(reason.Other, advice)}
 	}
+
 	u.participant.HoldBack(now)
 	u.AcceptFailure()
 	return nil
 }
 
-// FailIfRolledBack precedes the health checks after an update.
+// FailIfRolledBack fails an unverified update whose packages somebody has downgraded or removed. It precedes the health checks,
+// which would pass with the old packages.
 func (u *Updater) FailIfRolledBack(ctx context.Context, now time.Time) {
 	if !u.IsUnverified() {
 		return
@@ -104,6 +117,7 @@ func (u *Updater) findRollback(ctx context.Context) string {
 	if len(installed) == 0 {
 		return ""
 	}
+
 	current, err := u.Machine.Packages(ctx)
 	u.Warn("cannot check that the machine still has the packages of its update", err)
 	if missing := update.RolledBack(installed, current); len(missing) > 0 && err == nil {
@@ -115,12 +129,12 @@ func (u *Updater) findRollback(ctx context.Context) string {
 // rollbackPoll is how often a machine lists its packages in its soak.
 const rollbackPoll = 15 * time.Second
 
-// ReviewSoak tells the rollouts of its updates when the machine relapses, and when the machine recovers.
+// ReviewSoak tells the rollouts when an updated machine relapses, and when it recovers.
 func (u *Updater) ReviewSoak(ctx context.Context, now time.Time) error {
-	soakingSince := u.participant.SoakingSince(now)
-	isUnhealthy := u.journal.IsUnhealthy()
-	switch {
-	case u.participant.MayRecover() && !isUnhealthy:
+	isHealthy := !u.journal.IsUnhealthy()
+
+	// A machine that is healthy again has recovered only if it still has the new packages.
+	if u.participant.MayRecover() && isHealthy {
 		if rollback := u.findRollback(ctx); rollback != "" {
 			return u.participant.Relapse(ctx, participant.Cause{Rollback: rollback}, now)
 		}
@@ -128,11 +142,22 @@ func (u *Updater) ReviewSoak(ctx context.Context, now time.Time) error {
 			u.participant.Recover(now)
 			u.hasRecoveredOnce = true
 		}
-	case soakingSince.IsZero() || u.journal.LastUpdate.Phase() == journal.NoUpdate:
-	case isUnhealthy:
+		return nil
+	}
+
+	// Only a machine that has finished an update, and has begun its soak, can relapse.
+	soakingSince := u.participant.SoakingSince(now)
+	if soakingSince.IsZero() || u.journal.LastUpdate.Phase() == journal.NoUpdate {
+		return nil
+	}
+	if !isHealthy {
 		defer u.canary.ForgetUnlessNeeded(now) // the rollout may turn out to be over
 		return u.participant.Relapse(ctx, participant.Cause{IsAfterSoak: !u.mustRunDaemons(now)}, now)
-	case now.Sub(soakingSince) < u.canary.Soak && now.Sub(u.packagesListed).Abs() >= rollbackPoll:
+	}
+
+	// A soak proves nothing if the packages are rolled back during it.
+	isSoaking := now.Sub(soakingSince) < u.canary.Soak
+	if isSoaking && now.Sub(u.packagesListed).Abs() >= rollbackPoll {
 		u.packagesListed = now
 		if rollback := u.findRollback(ctx); rollback != "" {
 			return u.participant.Relapse(ctx, participant.Cause{Rollback: rollback}, now)

@@ -13,9 +13,12 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
-// The agent calls the steps of this file in their order.
+// This file installs an update on a machine that has its slot. The agent calls ResetUnit, BeforeDrain, AfterDrain and Start, and then
+// Poll until the unit has ended. Each step that matters is in the journal first, because the update may restart the agent, and the
+// machine may crash: Recover then continues.
 
-// ResetUnit readies the unit of a requested update, or returns why the unit could not start. Then the machine is not drained.
+// ResetUnit readies the unit of a requested update, or returns why the unit could not start. It precedes the drain, so that a
+// machine with a broken unit stays in service.
 func (u *Updater) ResetUnit(ctx context.Context) reason.List {
 	if !u.participant.RequestsUpdate() {
 		return nil
@@ -27,7 +30,8 @@ func (u *Updater) ResetUnit(ctx context.Context) reason.List {
 	return nil
 }
 
-// survey tells health checks that the drain has broken from those that were broken before.
+// survey has the results of the health checks around a drain. If the drain itself makes them fail, as when it stops the service
+// that they ask, then the updated machine can pass them only after its undrain.
 type survey struct{ beforeDrain, afterDrain checkResult }
 
 type checkResult int
@@ -48,7 +52,10 @@ func (u *Updater) runChecks(ctx context.Context) checkResult {
 // BeforeDrain notes the health of a machine that is about to be drained for an update.
 func (u *Updater) BeforeDrain(ctx context.Context) {
 	u.survey = survey{}
-	if u.participant.RequestsUpdate() && (!u.journal.IsDrained() || u.IsUnverified()) {
+
+	// After an interrupted drain, the checks no longer show how the machine was in service.
+	isDrainResumed := u.journal.IsDrained() && !u.IsUnverified()
+	if u.participant.RequestsUpdate() && !isDrainResumed {
 		u.survey.beforeDrain = u.runChecks(ctx)
 	}
 }
@@ -60,7 +67,8 @@ func (u *Updater) AfterDrain(ctx context.Context) {
 	u.noteBaseline(ctx)
 }
 
-// noteBaseline notes the packages before an update. For a repair and after a relapse, those before the first update count.
+// noteBaseline notes the installed packages, with which those after the update are compared. A retry keeps the baseline of the first
+// attempt, so that its report has the packages of both.
 func (u *Updater) noteBaseline(ctx context.Context) {
 	if !u.IsUnverified() && !u.participant.HasRelapsed() {
 		u.notePackages(ctx)
@@ -73,13 +81,21 @@ func (u *Updater) notePackages(ctx context.Context) {
 	u.journal.SetPackages(journal.BeforeUpdate, before)
 }
 
-// drainBreaksChecks judges the survey. If the checks failed before the drain too, the previous update knows better.
+// drainBreaksChecks reports whether the drain itself makes the health checks fail.
 func (u *Updater) drainBreaksChecks() bool {
-	failsDrained := u.survey.afterDrain == checksFailed
-	if u.IsUnverified() {
-		return u.UndrainsFirst() || (failsDrained && u.survey.beforeDrain == checksPassed)
+	isRetry := u.IsUnverified()
+	switch {
+	case isRetry && u.UndrainsFirst(): // the first attempt has found that out
+		return true
+	case u.survey.afterDrain != checksFailed:
+		return false
+	case isRetry: // the failed update is the likelier cause, unless the checks passed just before
+		return u.survey.beforeDrain == checksPassed
+	case u.survey.beforeDrain == checksFailed: // the survey cannot tell, so go by the previous update
+		return u.journal.LastUpdate.UndrainsFirst
+	default:
+		return true
 	}
-	return failsDrained && (u.survey.beforeDrain != checksFailed || u.journal.LastUpdate.UndrainsFirst)
 }
 
 // Start records the update on the disk, and then starts its unit. If Start returns a reason, the update has not begun.
@@ -90,6 +106,7 @@ func (u *Updater) Start(ctx context.Context, unit string, now time.Time) reason.
 		u.participant.Fail(why, now)
 		return reason.List{why}
 	}
+
 	u.startErr = u.startUnit(ctx, unit, now)
 	return nil
 }
@@ -103,9 +120,12 @@ func (u *Updater) recordStart(ctx context.Context, unit string) error {
 	if err := u.Machine.PackageManager(unit).RequestInstall(recordID); err != nil {
 		return err
 	}
+
+	// Forget what belongs to the previous update.
 	u.journal.Failed = ""
 	u.journal.TakenOver = nil
 	u.handedBack = nil
+
 	return u.journal.BeginUpdate(journal.Update{
 		Unit:          unit,
 		BootID:        u.BootID,
@@ -121,7 +141,8 @@ func (u *Updater) startUnit(ctx context.Context, unit string, now time.Time) err
 	if err := u.participant.BeginUpdate(unit, now); err != nil {
 		return err
 	}
-	// The start must not end with the agent: the next agent would find no result.
+
+	// The start goes ahead even if the agent is stopping: the next agent would find no result.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setup.StoreTimeout)
 	defer cancel()
 	return u.Machine.StartUpdate(ctx, unit)
@@ -140,22 +161,29 @@ func (u *Updater) Poll(ctx context.Context, now time.Time) error {
 	if err != nil || result.IsRunning {
 		return err
 	}
+
+	// A unit that never started has no result that explains why.
 	if result.Failure != "" && u.startErr != nil {
 		result.Failure = "cannot start it: " + u.startErr.Error()
 	}
 	return u.end(ctx, result, now)
 }
 
-// Recover ends an update that was running when the machine went down. An update of this boot is left to [Updater.Poll].
+// Recover continues an update after a start of the agent. It ends one that was running when the machine went down, and leaves
+// one of this boot to [Updater.Poll].
 func (u *Updater) Recover(ctx context.Context, now time.Time) error {
-	if unit := u.participant.RunningUpdate(); unit != "" && u.Phase() == journal.NoUpdate { // the journal was damaged
+	// If only the rollout knows of a running update, the journal was damaged.
+	if unit := u.participant.RunningUpdate(); unit != "" && u.Phase() == journal.NoUpdate {
 		u.journal.SetUpdate(journal.Update{Unit: unit, BootID: u.BootID, IsRunning: true})
 	}
+
 	u.adoptDaemons(ctx, now)
 	if u.Phase() != journal.UpdateRuns || u.BeganInThisBoot() {
 		return nil
 	}
-	result, err := u.Machine.UpdateResult(ctx, u.journal.Update.Unit) // a shutdown waits for the unit
+
+	// An orderly shutdown waits for the unit, so the update may have a result.
+	result, err := u.Machine.UpdateResult(ctx, u.journal.Update.Unit)
 	if err != nil {
 		return err
 	}
@@ -167,6 +195,7 @@ func (u *Updater) Recover(ctx context.Context, now time.Time) error {
 
 // end records the result of the unit, and the packages that the unit has installed.
 func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) error {
+	// Compare the packages with the baseline, if both lists are known.
 	before := u.journal.Packages(journal.BeforeUpdate)
 	after, err := u.Machine.Packages(ctx)
 	if ctx.Err() != nil {
@@ -178,9 +207,12 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 		installed = update.Added(before, after)
 		u.participant.ReportPackages(installed)
 	}
+
 	record := u.journal.Update
 	record.IsRunning = false
 	record.Installed = rollout.PackagesOf(installed).String()
+
+	// Our own units leave a report. An operator's unit does not.
 	var findings rollout.Findings
 	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
 		record.Cause = line.Of(report.Error, maxError)
@@ -189,10 +221,14 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 		u.saveDaemons(u.addEarlier(u.journal.Daemons(), report.Restarted))
 		findings = findingsOf(&report)
 	}
+
+	// Note what the unit has started or scheduled. After a reboot, that can no longer be seen.
 	if u.BeganInThisBoot() {
 		u.noteNewDaemons(ctx, now)
 		record.MayShutDown = u.findShutdown(ctx) != nil
 	}
+
+	// The record is saved last, so that the next agent repeats all this after a crash.
 	u.participant.ReportFindings(findings)
 	u.Log.Info("the update has ended", "unit", record.Unit, "failure", result.Failure, "installed", installed)
 	u.journal.Updated = now.UTC()

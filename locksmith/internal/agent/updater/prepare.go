@@ -15,19 +15,26 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
+// This file prepares an update while the machine still serves, so that a slow or failing mirror costs no downtime.
+//
 // All machines of a rollout record their versions when the rollout begins, so later stages install what the canaries have
-// installed. Then the machines download those versions. Both steps run while the machine serves, and are repeated until they succeed.
+// installed. Then the machines download those versions. The package manager runs both steps in the background, and a step that
+// fails is repeated.
+//
+//	recording ──► downloading ──► prepared ◄──► rechecking
+//
+// A machine is ahead of its canaries if its record has versions that they have not tried. It then waits for them.
 
 // preparePhase is how far a preparation is.
 type preparePhase int
 
 const (
 	nothingPending preparePhase = iota
-	recording
-	downloading
-	prepared
-	rechecking  // the download runs once more, while the machine has its slot
-	unsupported // the unit is the operator's own, and does all its work on the drained machine
+	recording                   // the package manager chooses the versions to install
+	downloading                 // it downloads them
+	prepared                    // it has all packages
+	rechecking                  // the download runs once more, while the machine has its slot
+	unsupported                 // the unit is the operator's own, and does all its work on the drained machine
 )
 
 const (
@@ -42,8 +49,8 @@ const (
 	aheadFor = 5 * time.Minute // how long a machine keeps a record that is ahead of its canaries
 )
 
-// preparation drives the package manager towards one record. The journal says whether that record exists. A new agent needs
-// nothing else, because the download can be repeated.
+// preparation is the progress towards one update. It is lost when the agent restarts. The journal then says whether the record
+// exists, and the download is repeated.
 type preparation struct {
 	rolloutID string
 	recordID  string
@@ -66,23 +73,32 @@ type preparation struct {
 func (u *Updater) Prepare(ctx context.Context, now time.Time) {
 	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+
+	// Start over if another update is next, or if the settings name another unit.
 	next := u.participant.NextUpdate(now)
 	if !u.isPreparationFor(next) {
 		u.dropPreparation(callCtx)
 		u.beginPreparation(next, now)
 	}
+
 	err := u.advance(callCtx, next, now)
 	if err != nil && ctx.Err() == nil {
 		u.retryLater(err.Error(), now)
 	}
+
 	u.participant.CompareWithCanaries(ctx, now)
 	u.recordAgainIfAhead(now)
 }
 
-// recordAgainIfAhead lets a new hold, another mirror or the withdrawal of a version end the wait for the canaries.
+// recordAgainIfAhead replaces the record of a machine that has been ahead of its canaries for a while. The new record may end
+// the wait, if the package was put on hold or withdrawn meanwhile, or if another mirror answers.
 func (u *Updater) recordAgainIfAhead(now time.Time) {
 	p := &u.preparation
-	if p.phase == prepared && now.Sub(p.downloadedAt).Abs() >= aheadFor && u.participant.NextUpdate(now).IsAhead {
+	if p.phase != prepared || now.Sub(p.downloadedAt).Abs() < aheadFor {
+		return
+	}
+
+	if u.participant.NextUpdate(now).IsAhead {
 		u.journal.SetRecordID("")
 		p.recordID = u.participant.RenewRecordID(p.rolloutID)
 		p.enter(recording, now)
@@ -93,6 +109,7 @@ func (u *Updater) isPreparationFor(next participant.PendingUpdate) bool {
 	return u.preparation.recordID == next.RecordID && u.preparation.unit == u.Settings.Rollouts.Update
 }
 
+// dropPreparation stops the package manager, and withdraws what the rollout was told about the preparation.
 func (u *Updater) dropPreparation(ctx context.Context) {
 	p := &u.preparation
 	if p.isRunning {
@@ -101,11 +118,13 @@ func (u *Updater) dropPreparation(ctx context.Context) {
 	u.participant.ForgetPreparation(p.rolloutID)
 }
 
+// beginPreparation chooses the first step for the next update.
 func (u *Updater) beginPreparation(next participant.PendingUpdate, now time.Time) {
 	u.preparation = preparation{rolloutID: next.RolloutID, recordID: next.RecordID, unit: u.Settings.Rollouts.Update}
 	switch next.RecordID {
-	case "":
-	case u.journal.RecordID: // if the record is lost, the download says so, whereas a new record would have other versions
+	case "": // no update is pending
+	case u.journal.RecordID:
+		// An earlier agent has made the record, and a new one could have other versions. If it is lost, the download says so.
 		u.preparation.enter(downloading, now.Add(next.DownloadDelay))
 	default:
 		u.journal.SetRecordID("")
@@ -127,15 +146,12 @@ func (u *Updater) advance(ctx context.Context, next participant.PendingUpdate, n
 		if err != nil {
 			return err
 		}
-		if next.IsSearch {
-			u.takeSearch(ctx, &report, next, now)
-		} else {
-			u.takeReport(&report, next, now)
-		}
+		u.takeReport(ctx, &report, next, now)
 	}
 	if p.isRunning {
 		return nil
 	}
+
 	switch p.phase {
 	case recording:
 		return u.startStep(ctx, pkgmanager.Record, now)
@@ -146,7 +162,8 @@ func (u *Updater) advance(ctx context.Context, next participant.PendingUpdate, n
 	}
 }
 
-// startStep starts a step when its time has come. The operator's own unit does not wait for that time.
+// startStep starts a step when its time has come. It finds out earlier whether the unit supports steps, so that an operator's own
+// unit does not wait for that time.
 func (u *Updater) startStep(ctx context.Context, step pkgmanager.Step, now time.Time) error {
 	p := &u.preparation
 	manager := u.Machine.PackageManager(p.unit)
@@ -159,6 +176,7 @@ func (u *Updater) startStep(ctx context.Context, step pkgmanager.Step, now time.
 		u.participant.ForgetPreparation(p.rolloutID)
 		return nil
 	}
+
 	if now.Before(p.startAt) {
 		return nil
 	}
@@ -169,17 +187,30 @@ func (u *Updater) startStep(ctx context.Context, step pkgmanager.Step, now time.
 	return nil
 }
 
-func (u *Updater) takeReport(report *pkgmanager.Report, next participant.PendingUpdate, now time.Time) {
+// takeReport acts on the package manager's report about the step that was started.
+func (u *Updater) takeReport(ctx context.Context, report *pkgmanager.Report, next participant.PendingUpdate, now time.Time) {
 	p := &u.preparation
+
+	// In a search, a canary that is done looks for the versions that a later stage waits for. If it does not find them, it has
+	// nothing to prepare, and its update has not failed.
+	hasResult := report.Outcome != pkgmanager.Running && report.Outcome != pkgmanager.Failed
+	if next.IsSearch && hasResult {
+		if isFound := u.participant.EndSearch(ctx, next.RolloutID, report.Packages, now); !isFound {
+			p.enter(nothingPending, now)
+			return
+		}
+	}
+
 	switch report.Outcome {
 	case pkgmanager.Running:
+		// A slow recheck continues as an ordinary download, for which the machine does not keep its slot.
 		if p.phase == rechecking && now.Sub(p.startAt) >= recheckTimeout {
 			p.phase = downloading
 			p.skipsRecheck = true
 		}
 	case pkgmanager.Succeeded:
 		u.finishStep(report, next, now)
-	case pkgmanager.Gone:
+	case pkgmanager.Gone: // the recorded versions cannot be installed, so repeating the step cannot help
 		why := reason.Reason{Code: reason.VersionsGone, Subject: p.rolloutID, Detail: line.Of(report.Error, maxError)}
 		u.participant.FailPreparation(p.rolloutID, why, now)
 		u.preparation = preparation{}
@@ -188,32 +219,21 @@ func (u *Updater) takeReport(report *pkgmanager.Report, next participant.Pending
 	}
 }
 
-// takeSearch is takeReport for a canary that is done, and records again for a later stage. That cannot fail its update.
-func (u *Updater) takeSearch(ctx context.Context, report *pkgmanager.Report, next participant.PendingUpdate, now time.Time) {
-	if report.Outcome == pkgmanager.Running || report.Outcome == pkgmanager.Failed {
-		u.takeReport(report, next, now)
-		return
-	}
-
-	if u.participant.EndSearch(ctx, next.RolloutID, report.Packages, now) {
-		u.takeReport(report, next, now)
-		return
-	}
-	u.preparation.enter(nothingPending, now)
-}
-
+// finishStep tells the rollout that a step has succeeded, and enters the next phase.
 func (u *Updater) finishStep(report *pkgmanager.Report, next participant.PendingUpdate, now time.Time) {
 	p := &u.preparation
 	u.Log.Info("a step of the update's preparation has succeeded", "step", report.Step, "packages", len(report.Packages))
+	p.failure = ""
+	p.retryDelay = 0
+
 	if p.phase == recording {
 		u.participant.ReportRecord(p.rolloutID, now)
 	}
-	p.failure = ""
-	p.retryDelay = 0
 	u.participant.ReportPrepareError(p.rolloutID, "", now)
 	if !report.Interrupted {
 		u.participant.ReportPlan(p.rolloutID, report.Packages)
 	}
+
 	if p.phase == recording {
 		u.journal.SetRecordID(p.recordID)
 		p.enter(downloading, now.Add(next.DownloadDelay))
@@ -230,10 +250,12 @@ func (u *Updater) retryLater(failure string, now time.Time) {
 	p.failure = line.Of(failure, maxError)
 	p.retryDelay = min(max(2*p.retryDelay, minRetryDelay), maxRetryDelay)
 	delay := p.retryDelay - rand.N(p.retryDelay/2)
+
 	if p.phase == rechecking { // the machine does not wait with its slot
 		p.phase = downloading
 	}
 	p.enter(p.phase, now.Add(delay))
+
 	u.Log.Warn("cannot prepare the update, retrying", "in", delay.Round(time.Second), "error", p.failure)
 	u.participant.ReportPrepareError(p.rolloutID, p.failure, now)
 }
@@ -244,11 +266,13 @@ func (u *Updater) WhyUnprepared(now time.Time) reason.List {
 	if !u.participant.RequestsUpdate() {
 		return nil
 	}
+
 	p := &u.preparation
 	next := u.participant.NextUpdate(now)
 	because := func(code reason.Code, detail string) reason.List {
 		return reason.List{{Code: code, Subject: next.RolloutID, Detail: detail}}
 	}
+
 	switch {
 	case p.phase == unsupported:
 		return nil
@@ -272,8 +296,12 @@ func (u *Updater) WhyUnprepared(now time.Time) reason.List {
 // somebody may have withdrawn a bad version from the repository, or cleaned the cache.
 func (u *Updater) NeedsRecheck(grantedAt, now time.Time) bool {
 	p := &u.preparation
-	isStale := p.phase == prepared && grantedAt.Sub(p.downloadedAt) > freshFor
-	return isStale && !p.skipsRecheck && u.participant.NextUpdate(now).IsDue
+	if p.phase != prepared || p.skipsRecheck {
+		return false
+	}
+
+	isStale := grantedAt.Sub(p.downloadedAt) > freshFor
+	return isStale && u.participant.NextUpdate(now).IsDue
 }
 
 // BeginRecheck makes [Updater.Prepare] repeat the download.
@@ -286,32 +314,44 @@ func (u *Updater) IsRechecking() bool { return u.preparation.phase == rechecking
 // The agent calls it only for a machine that is in service.
 func (u *Updater) FinishIfUpToDate(ctx context.Context, now time.Time) {
 	p := &u.preparation
-	installsNothing := p.phase == prepared && len(p.plan.Packages) == 0 && !p.plan.Interrupted
-	hasFailed := u.journal.LastUpdate.HasFailed || u.participant.HasRelapsed()
-	if !installsNothing || hasFailed || !u.participant.NextUpdate(now).IsDue {
+	next := u.participant.NextUpdate(now)
+	if p.phase != prepared || !next.IsDue {
 		return
 	}
-	if u.needsRestarts() || u.mayNeedReboot(ctx) || u.journal.IsUnhealthy() || u.runChecks(ctx) != checksPassed {
+
+	// There is nothing to install, and no interrupted installation to complete.
+	if len(p.plan.Packages) > 0 || p.plan.Interrupted {
 		return
 	}
-	if u.participant.NextUpdate(now).IsCanary && u.hasUntriedServices(ctx) {
+
+	// After a failure, the machine must pass all steps of an update again.
+	if u.journal.LastUpdate.HasFailed || u.participant.HasRelapsed() {
+		return
+	}
+
+	// After an upgrade by hand, a service or the kernel may run old code. Services that the last update could not restart do not
+	// count: this update would leave them too.
+	notRestarted := u.journal.Packages(journal.NotRestarted)
+	needsRestart := func(service string) bool { return !slices.Contains(notRestarted, service) }
+	if slices.ContainsFunc(p.plan.OldCode, needsRestart) || u.mayNeedReboot(ctx) {
+		return
+	}
+
+	// Later stages take the result as proof that these packages work.
+	if u.journal.IsUnhealthy() || u.runChecks(ctx) != checksPassed {
+		return
+	}
+	if next.IsCanary && u.hasUntriedServices(ctx) {
 		return
 	}
 	if !u.recordIfAllPass(ctx, now) {
 		return
 	}
+
 	u.notePackages(ctx)
 	u.journal.SetPackages(journal.ByUpdate, nil)
 	u.journal.FinishEmptyUpdate(p.unit, len(p.plan.Uninstallable) > 0, now)
 	u.participant.FinishUpToDate(p.rolloutID, p.unit, findingsOf(&p.plan), now)
-}
-
-// needsRestarts reports whether a service runs old code, as after an upgrade by hand. Services that the last update could
-// not restart do not count: the next update would leave them too.
-func (u *Updater) needsRestarts() bool {
-	notRestarted := u.journal.Packages(journal.NotRestarted)
-	isNew := func(service string) bool { return !slices.Contains(notRestarted, service) }
-	return slices.ContainsFunc(u.preparation.plan.OldCode, isNew)
 }
 
 // mayNeedReboot reports whether a trigger asks for a reboot, or gives no answer.

@@ -12,15 +12,19 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
-// The daemons that ran before an update must run after it, or one without a health check could die on all machines.
-// Package daemons has the steps, and this file says when they are due.
+// The daemons that ran before an update must run after it. Otherwise one without a health check could die on all machines unnoticed.
+// Package daemons knows how to list, start and judge them. This file calls it at each step of an update, and keeps the list in the journal:
+//
+//	RecordDaemons ──► handover ──► KeepDaemons ──► drain ──► noteDrain ──► install ──► noteNewDaemons
+//	              ──► StartDaemons ──► undrain ──► CheckServices, until the soak is over ──► RetireDaemons
 
 // retirePoll is how often the agent looks at the daemons that have not passed their last update.
 const retirePoll = time.Minute
 
 func (u *Updater) daemons() daemons.Machine { return u.journal.DaemonHost() }
 
-// record lists the daemons for the next update.
+// record lists the daemons for the next update. A canary also answers for those that ran in earlier updates, so that a daemon
+// cannot escape the check by being down already.
 func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, error) {
 	machine := u.daemons()
 	if next := u.participant.NextUpdate(now); next.IsCanary || next.IsRepeat {
@@ -29,7 +33,8 @@ func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, erro
 	return machine.Record(ctx, u.journal.Daemons(), now)
 }
 
-// NoteRetry lets the next update go on without the daemons that an operator knows to be disabled.
+// NoteRetry is called when an operator retries a failed update. That accepts the daemons which were reported as disabled, so the
+// retry does not fail for them again.
 func (u *Updater) NoteRetry() {
 	if list := u.journal.Daemons(); len(list) > 0 {
 		list.NoteRetry()
@@ -47,6 +52,7 @@ func (u *Updater) rememberDaemons() {
 	u.journal.SetTrialDaemons(u.journal.Daemons())
 }
 
+// memory returns the names of the daemons that ran in earlier updates.
 func (u *Updater) memory() daemons.Memory {
 	return daemons.Memory{Ran: u.journal.Packages(journal.Ran), New: u.journal.Packages(journal.RanFirst)}
 }
@@ -65,8 +71,8 @@ func (u *Updater) RecordDaemons(ctx context.Context, now time.Time) (daemons.Lis
 	return u.record(ctx, now)
 }
 
-// KeepDaemons saves the list that RecordDaemons has made at a time. It follows the handover, and precedes the hooks.
-// After an error the update must not begin.
+// KeepDaemons saves the list that RecordDaemons made at recordedAt, and notes which daemons the handover of the elected services
+// has stopped since. It precedes the hooks of the drain. After an error the update must not begin.
 func (u *Updater) KeepDaemons(ctx context.Context, list daemons.List, recordedAt time.Time) error {
 	if !u.participant.RequestsUpdate() {
 		return nil
@@ -83,7 +89,7 @@ func (u *Updater) KeepDaemons(ctx context.Context, list daemons.List, recordedAt
 	return u.journal.SetDaemons(list)
 }
 
-// noteDrain notes which daemons the agent may start after the installation.
+// noteDrain notes which daemons the drain has stopped. That decides which ones the agent may start after the installation.
 func (u *Updater) noteDrain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -117,11 +123,13 @@ func (u *Updater) saveDaemons(list daemons.List) {
 	u.Warn("cannot save the list of services", u.journal.SetDaemons(list))
 }
 
-// recordIfAllPass records the daemons for an update that installs nothing. It reports false if one that counts has failed.
+// recordIfAllPass records the daemons for an update that installs nothing. It reports false, and saves nothing, if a daemon
+// that would count against the update has failed.
 func (u *Updater) recordIfAllPass(ctx context.Context, now time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
+	// First those that have not passed the previous update, and then those of this one.
 	verdict, err := u.daemons().Review(ctx, u.journal.Daemons(), now)
 	if err != nil || len(verdict.Failing()) > 0 {
 		return false
@@ -163,12 +171,16 @@ func (u *Updater) ChecksAfterUndrain(now time.Time) bool {
 	return u.awaitsUndrain() && u.isOnTrial(now)
 }
 
-// CheckServices is a health check that lasts from the undrain until the rollout of the update is over.
+// CheckServices is the health check of the daemons and the elected services. It applies from the undrain until the rollout of the
+// update is over.
 func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
+	// Look back beyond the previous check, so that a service which crashed and was restarted still counts.
 	since := cmp.Or(u.servicesChecked, now).Add(-u.crashPeriod())
 	u.servicesChecked = now
-	if !u.mustRunDaemons(now) {
-		u.acquitSuspects(ctx)
+
+	isSoakOver := !u.mustRunDaemons(now)
+	if isSoakOver {
+		u.clearSuspects(ctx)
 	}
 	if u.awaitsUndrain() {
 		return nil
@@ -176,20 +188,24 @@ func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if !u.mustRunDaemons(now) {
+	if isSoakOver {
 		return u.checkAfterSoak(ctx, nil, since, now)
 	}
 
-	electedErr := u.checkElected(ctx, since) // in any case, because it notes suspects
+	// A failed daemon is reported first, but checkElected runs in any case, because it notes suspects.
+	electedErr := u.checkElected(ctx, since)
 	if err := u.checkDaemons(ctx, since, now); err != nil {
 		return err
 	}
 	if electedErr != nil {
 		return electedErr
 	}
-	return u.checkAfterSoak(ctx, u.journal.Daemons(), since, now) // after a relapse, the list lacks those that had passed
+
+	// After a relapse, the list has only the daemons that had not passed. The others are still on trial.
+	return u.checkAfterSoak(ctx, u.journal.Daemons(), since, now)
 }
 
+// checkDaemons fails if a daemon of the list is down, or has crashed after since.
 func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error {
 	list := u.journal.Daemons()
 	verdict, err := u.daemons().Judge(ctx, list, since, now)
@@ -204,14 +220,17 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 		return err
 	}
 
-	// In the soak, a restart by hand or a habit of restarting is no failure.
-	if pending := verdict.Pending(); len(pending) > 0 && u.awaitsChecks() && !u.awaitsReboot() {
+	// A daemon that has only just started delays the return to service. Once the machine is back, whether it soaks or waits for
+	// the reboot of its update, a restart is no failure.
+	awaitsReboot := !u.IsUnverified() && u.participant.AwaitsReboot()
+	isReturning := u.awaitsChecks() && !awaitsReboot
+	if pending := verdict.Pending(); isReturning && len(pending) > 0 {
 		return fmt.Errorf("%s has yet to keep running after the update (journalctl -u %s)", pending[0], input.ShellWord(pending[0]))
 	}
 	return nil
 }
 
-// explain returns the failure in a verdict on a list, or nil.
+// explain returns an error that names the failing daemons of a verdict and says what to do, or nil if there are none.
 func (u *Updater) explain(ctx context.Context, verdict daemons.Verdict, list daemons.List) error {
 	return u.daemons().Failure(ctx, verdict, func(name string) string { return u.daemons().Explain(ctx, list, name) })
 }
@@ -255,17 +274,17 @@ func (u *Updater) awaitsChecks() bool {
 	return u.participant.AwaitsReturn()
 }
 
-// awaitsReboot reports whether the machine is back at work, and has yet to take the reboot of its update.
-func (u *Updater) awaitsReboot() bool { return !u.IsUnverified() && u.participant.AwaitsReboot() }
-
-// mustRunDaemons reports whether the last update is being verified, soaks or has relapsed.
+// mustRunDaemons reports whether every daemon of the list must run: while the last update is verified, soaks or has relapsed.
 func (u *Updater) mustRunDaemons(now time.Time) bool {
 	if u.IsUnverified() {
 		return u.awaitsChecks()
+	}
+	if u.awaitsChecks() || u.participant.MustRecover() {
+		return true
 	}
 
 	// A cancelled rollout has no soak, but the next rollout must know what the update has broken.
 	isRecent := !u.journal.LastUpdate.HasFailed && now.Sub(u.journal.Updated) < u.canary.Soak
 	isSoaking := now.Sub(u.participant.SoakingSince(now)) < u.canary.Soak
-	return u.awaitsChecks() || isRecent || isSoaking || u.participant.MustRecover()
+	return isRecent || isSoaking
 }

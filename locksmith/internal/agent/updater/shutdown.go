@@ -12,7 +12,8 @@ import (
 // Some units end with "shutdown -r +1". The machine is healthy until then, and would go down after it has passed its slot on.
 // So a shutdown that was scheduled while the unit ran is a failing check, until the boot or until somebody cancels it.
 
-// earlierShutdown returns [journal.Update.EarlierShutdown] for an update that is about to begin.
+// earlierShutdown returns the time of a shutdown that is scheduled already when an update begins, and so is not that update's doing.
+// The result is for [journal.Update.EarlierShutdown].
 func (u *Updater) earlierShutdown(ctx context.Context) int64 {
 	if u.BeganInThisBoot() && u.journal.Update.MayShutDown { // the shutdown of the first attempt counts for a retry too
 		return u.journal.Update.EarlierShutdown
@@ -27,14 +28,14 @@ func (u *Updater) earlierShutdown(ctx context.Context) int64 {
 	return at.UnixMicro()
 }
 
-// findShutdown returns an error if the machine is going down, or will do so at another time than before the update. It also
-// does so if logind does not answer, unless the machine has no logind.
+// findShutdown returns an error if the machine is going down, or if a shutdown has been scheduled since the update began.
+// It is also an error if logind does not answer, unless the machine seems to have no logind.
 func (u *Updater) findShutdown(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
 	defer cancel()
 
 	at, err := u.Machine.ScheduledShutdown(ctx)
-	hasLogind := u.journal.Placeholder == u.BootID || u.journal.Update.MayShutDown
+	hasLogind := u.journal.Placeholder == u.BootID || u.journal.Update.MayShutDown // it has answered in this boot
 	switch {
 	case err != nil && hasLogind:
 		return fmt.Errorf("cannot find out whether the update has scheduled a shutdown: %w", err)

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/handover"
 	"github.com/coordd/coordd/locksmith/internal/reason"
@@ -15,12 +14,15 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 )
 
-// A canary comes out of its update as a standby of its elected services. Its soak tries their new version only if it takes them over.
+// A canary hands its elected services to other machines before its update, and comes back as their standby. Its soak would then never
+// run their new version. So this file moves them back to the canary, or reports to the rollout that they are untried.
 
-// TakeOver moves one more elected service of a canary with a soak to this machine. Each is moved once for an update. The agent calls it
-// whenever the undrained machine has passed its checks, and releases the slot when the results are zero. After a move, the checks
-// must begin again. A reason says why the move has to wait.
+// TakeOver moves the next elected service to this machine, if it is a canary with a soak. Each service is moved once for an update.
+//
+// The agent calls it whenever the undrained machine has passed its checks. After a move, the checks must begin again. wait says why
+// a move must wait. With neither, all services are dealt with, and the agent releases the slot.
 func (u *Updater) TakeOver(ctx context.Context) (hasMoved bool, wait reason.List, err error) {
+	// A reboot that is still to come would move the services away again.
 	if !u.participant.AwaitsReturn() || u.participant.AwaitsReboot() {
 		return false, nil, nil
 	}
@@ -39,7 +41,8 @@ func (u *Updater) TakeOver(ctx context.Context) (hasMoved bool, wait reason.List
 
 		switch {
 		case s.State == standby.Leading, u.hasFailedHere(s), u.isLedByUpdatedCanary(ctx, s):
-		case u.canary.Soak == 0:
+			// The new version runs already, or has failed already.
+		case u.canary.Soak == 0: // nobody would wait for the result
 			u.participant.ReportOnStandby(s.Name)
 		case len(u.participant.WhyPaused()) > 0: // the operator may know that the new version is bad
 			return false, u.participant.WhyPaused(), nil
@@ -57,6 +60,7 @@ func (u *Updater) TakeOver(ctx context.Context) (hasMoved bool, wait reason.List
 		}
 	}
 
+	// If no service is left untried, a later update with the same packages need not move them again.
 	if len(u.journal.TakenOver) > 0 && !u.participant.IsOnStandby() {
 		u.journal.SetTriedPackages(u.digestPackages(ctx))
 	}
@@ -83,7 +87,8 @@ func (u *Updater) move(ctx context.Context, s handover.Service) {
 
 	var err error
 	s.Status, err = u.Candidates.Status(ctx, s.Unit)
-	if err == nil && (u.hasFailedHere(s) || (s.State == standby.Leading && s.IsDown)) {
+	isBrokenHere := u.hasFailedHere(s) || isDownHere(s)
+	if err == nil && isBrokenHere {
 		u.addSuspect(s.Name)
 		return
 	}
@@ -92,7 +97,8 @@ func (u *Updater) move(ctx context.Context, s handover.Service) {
 	u.participant.ReportWarning(line.Of(fmt.Sprintf("the canary could not take over %s to try it: %v", s.Name, moveErr), maxError))
 }
 
-// isLedByUpdatedCanary reports false if it cannot tell: a needless move does less harm than an untried version.
+// isLedByUpdatedCanary reports whether a service works on a canary that has the update. It reports false if it cannot tell:
+// a needless move does less harm than an untried version.
 func (u *Updater) isLedByUpdatedCanary(ctx context.Context, s handover.Service) bool {
 	if s.LeaderID == "" || s.IsDown {
 		return false
@@ -106,20 +112,16 @@ func (u *Updater) isLedByUpdatedCanary(ctx context.Context, s handover.Service) 
 // hasUntriedServices reports whether a canary with a soak has packages with which it has not taken over its elected services,
 // as after an upgrade by hand, a cancelled rollout or a refused move.
 func (u *Updater) hasUntriedServices(ctx context.Context) bool {
-	if len(u.Candidates.Shared(ctx)) == 0 || (u.canary.KnowsSoak() && u.canary.Soak == 0) {
+	hasNoSoak := u.canary.KnowsSoak() && u.canary.Soak == 0
+	if len(u.Candidates.Shared(ctx)) == 0 || hasNoSoak {
 		return false
 	}
 	return u.journal.TriedPackages != u.digestPackages(ctx) || len(u.suspects(ctx)) > 0
 }
 
+// digestPackages returns a hash of the installed packages and their versions.
 func (u *Updater) digestPackages(ctx context.Context) string {
 	installed, err := u.Machine.Packages(ctx)
 	u.Warn("cannot tell with which packages the elected services run", err)
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(installed, "\n"))))
-}
-
-func (u *Updater) addSuspect(name string) {
-	if names := u.journal.Packages(journal.Suspect); !slices.Contains(names, name) {
-		u.journal.SetPackages(journal.Suspect, append(names, name))
-	}
 }

@@ -2,17 +2,15 @@ package updater
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
-	"github.com/coordd/coordd/recipes/input"
 )
 
-// An updated machine is on trial until its rollout is over, which may take days. Until its soak ends, every daemon must run:
-// see services.go. Afterwards an operator may stop one, and only a failure or a crash counts. The machine then relapses,
-// and that daemon must run again.
+// Some updates break a service only after hours, so an updated machine stays on trial until its rollout is over, which may take days.
+// Until its soak ends, every daemon must run: see services.go. This file has the milder check for the time after that. An operator may
+// now stop a daemon, and only a failure or a crash counts. The machine then relapses, and that daemon must run again.
 
 // isOnTrial reports whether other machines rely on the health of this one because of an update.
 func (u *Updater) isOnTrial(now time.Time) bool { return u.mustRunDaemons(now) || u.isWatched(now) }
@@ -29,6 +27,7 @@ func (u *Updater) checkAfterSoak(ctx context.Context, judged daemons.List, since
 		return nil
 	}
 
+	// Look for a failure among the daemons, and then among the elected services.
 	list := slices.DeleteFunc(u.journal.TrialDaemons(), func(d daemons.Daemon) bool { return judged.Has(d.Name) })
 	verdict, err := u.daemons().JudgeFailures(ctx, list, since, now)
 	if err == nil {
@@ -41,12 +40,13 @@ func (u *Updater) checkAfterSoak(ctx context.Context, judged daemons.List, since
 		return nil
 	}
 
+	// The failure does not count if the rollout has ended meanwhile, so ask the store.
 	u.Warn("cannot tell whether the rollout of an update is over", u.participant.ConfirmTrials(ctx, now))
 	if !u.isWatched(now) {
 		return nil
 	}
 
-	// The relapse and a retry judge this list, so stopping a daemon that has failed does not let the rollout go on.
+	// Put the failed daemons back on the list of those that must run. Otherwise stopping one would let the rollout continue.
 	failed := slices.DeleteFunc(list, func(d daemons.Daemon) bool { return !slices.Contains(verdict.Failing(), d.Name) })
 	others := slices.DeleteFunc(u.journal.Daemons(), func(d daemons.Daemon) bool { return failed.Has(d.Name) })
 	u.saveDaemons(append(others, failed...))
@@ -60,12 +60,13 @@ func (u *Updater) checkElectedAfterSoak(ctx context.Context, since, now time.Tim
 		if err != nil {
 			return err
 		}
-
-		if unit == "" && u.participant.IsOnTrialAsCanary(now) && u.hasFailedHere(s) && s.FailedAt.After(since) {
-			unit = s.Name
-		}
 		if unit != "" {
-			return fmt.Errorf("%s has failed since the update (journalctl -u %s)", unit, input.ShellWord(unit))
+			return failedSinceUpdate(unit)
+		}
+
+		hasJustFailedOver := u.hasFailedHere(s) && s.FailedAt.After(since)
+		if hasJustFailedOver && u.participant.IsOnTrialAsCanary(now) {
+			return failedSinceUpdate(s.Name)
 		}
 	}
 	return nil

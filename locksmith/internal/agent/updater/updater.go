@@ -1,14 +1,33 @@
-// Package updater owns the update of a machine, from its preparation to its report.
+// Package updater takes a machine through the package update that a rollout asks for, and checks afterwards that the update has
+// broken nothing. The installation itself runs in a systemd unit, so that it survives a restart of the agent.
 //
-// The journal is the one record of an update's progress, and only an [Updater] changes that record. The report to the
-// rollout is derived from the record: see [Updater.save]. The agent decides when each step may run, because it has the slot.
+//	prepare ──► slot ──► drain ──► install ──► health checks ──► back in service ──► soak ──► rest of the trial
+//
+// The agent decides when each step may run, because it has the slot. The journal is the one record of an update's progress, and only
+// an [Updater] changes that record. The report to the rollout is derived from the record: see [Updater.save].
+//
+// # Terms
+//
+//   - A record is the list of package versions that the package manager has chosen for an update.
+//   - An update is unverified from the start of its unit until the machine has passed its health checks.
+//   - A repair is an update of a machine that an earlier update has taken out of service.
+//   - A canary is a machine in the first of several stages of a rollout. The soak is how long an updated machine must stay healthy
+//     before later stages follow.
+//   - An updated machine is on trial until its rollout is over. It relapses if it passes its checks, and becomes unhealthy during
+//     the trial.
+//   - A daemon is a service that is meant to keep running. Package daemons has the rules.
+//   - An elected service runs under lock-leader@ on one machine at a time, its leader. The other machines are its standbys.
+//   - A suspect is an elected service that has failed on this canary, and has not passed a soak here since.
+//
+// # Files
 //
 //   - prepare.go has the steps on the machine that still serves. They record and download the versions to install.
 //   - install.go has the steps on the drained machine. They lead through [journal.UpdateRuns] to [journal.UpdateInstalled].
-//   - failure.go has the ways into and out of [journal.UpdateFailed], and the soak that follows [Updater.Finish].
-//   - services.go has the check of the daemons that ran before the update, and trial.go its rest after the soak.
-//   - shutdown.go has the check of a shutdown that the update has scheduled.
+//   - failure.go has the ways into and out of [journal.UpdateFailed], and reports relapses.
+//   - services.go checks the daemons until the end of the soak, and trial.go for the rest of the trial.
+//   - shutdown.go checks for a shutdown that the update has scheduled.
 //   - takeover.go moves the elected services to a canary, and elected.go checks them.
+//   - earlier.go reads the lists of services that earlier releases have left on the disk.
 package updater
 
 import (
@@ -28,14 +47,14 @@ type Updater struct {
 	participant *participant.Participant
 	canary      *canary.Watch
 
-	preparation      preparation
-	survey           survey
-	startErr         error     // why the unit of the running update may not have started
-	packagesListed   time.Time // when ReviewSoak last looked for a rollback
-	servicesChecked  time.Time // when CheckServices last ran
-	daemonsRetired   time.Time // when RetireDaemons last looked at the list
-	handedBack       []string  // the elected services that the canary has given up since its last update
-	hasRecoveredOnce bool      // a relapse of the last update has ended
+	preparation      preparation // of the next update
+	survey           survey      // the health checks before and after the last drain
+	startErr         error       // why the unit of the running update may not have started
+	packagesListed   time.Time   // when ReviewSoak last looked for a rollback
+	servicesChecked  time.Time   // when CheckServices last ran
+	daemonsRetired   time.Time   // when RetireDaemons last looked at the list
+	handedBack       []string    // the elected services that the canary has given up since its last update
+	hasRecoveredOnce bool        // a relapse of the last update has ended
 }
 
 // New returns an Updater. Call [Updater.Recover] when the journal and the participant are loaded.
@@ -60,7 +79,8 @@ func (u *Updater) EndedAt() time.Time { return u.journal.Updated }
 // UndrainsFirst reports whether the health checks of the updated machine can pass only after the undrain.
 func (u *Updater) UndrainsFirst() bool { return u.journal.Update.UndrainsFirst }
 
-// Finish records that the machine has passed its checks, and is in service again.
+// Finish records that the machine has passed its checks, and is in service again. It reports the services that are still down,
+// unless the update has a reboot to come.
 func (u *Updater) Finish(ctx context.Context, now time.Time) {
 	if u.awaitsChecks() && !u.participant.AwaitsReboot() {
 		u.reportDaemons(ctx, now)
@@ -68,6 +88,7 @@ func (u *Updater) Finish(ctx context.Context, now time.Time) {
 	if u.IsUnverified() {
 		u.rememberDaemons()
 	}
+
 	u.journal.FinishUpdate()
 }
 
