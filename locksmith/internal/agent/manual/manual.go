@@ -1,7 +1,8 @@
 // Package manual carries a reboot that an operator asks for from 'locksmithctl reboot' to the agent, and its progress back.
 //
-// A [Call] is such a request while its command waits for the result. It is never saved, and it ends when the command does.
-// So it cannot reboot the machine later.
+// The command talks to the goroutine of the control socket, and the reboot is the work of the agent's goroutine. The two meet in an
+// [Inbox]. A [Call] is one request while its command waits for the result. It is never saved, and it ends when the command does,
+// so it cannot reboot the machine later. Its stages are:
 //
 //	Pending ──► Running ──► Committed ──► GoingDown, Uncertain
 //	   │           └────────────┴───────► GivenUp
@@ -50,7 +51,7 @@ func (s Stage) IsFinal() bool { return s != Pending && s != Running && s != Comm
 type Progress struct {
 	Stage   Stage       `json:"stage"`
 	State   string      `json:"state,omitempty"`    // of the agent, while the call is running
-	Why     reason.List `json:"why,omitempty"`      // it waits or has ended
+	Why     reason.List `json:"why,omitempty"`      // why the call waits, or has ended
 	HasSlot bool        `json:"has_slot,omitempty"` // the agent has taken the slot over, so the command must leave it alone
 }
 
@@ -147,7 +148,7 @@ func (c *Call) Expire(why reason.Reason) bool {
 	return c.advance(Progress{Stage: Busy, Why: reason.List{why}}, Pending)
 }
 
-// Withdraw ends the call, unless it is committed.
+// Withdraw ends the call because its command has stopped waiting, unless it is committed. It wakes an agent that has begun the work.
 func (c *Call) Withdraw(why reason.Reason) {
 	if !c.Expire(why) {
 		c.advance(Progress{Stage: GivenUp, Why: reason.List{why}}, Running)
@@ -163,12 +164,14 @@ func (c *Call) advance(next Progress, from ...Stage) bool {
 		return false
 	}
 
+	// Once the agent has taken the slot over, it stays responsible for it.
 	next.HasSlot = next.HasSlot || c.progress.HasSlot
 	c.progress = next
 	notify(c.changed)
 	return true
 }
 
+// notify wakes the reader of a channel with a buffer of one, and never blocks.
 func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

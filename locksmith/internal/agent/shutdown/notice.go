@@ -1,4 +1,8 @@
-// Package shutdown is how people on a machine learn of its reboot, and how they cancel it.
+// Package shutdown lets the people on a machine learn of its reboot, and cancel it with shutdown -c.
+//
+// The agent asks logind for the reboot only after the drain, so until then shutdown -c would have nothing to cancel. The agent
+// therefore schedules a placeholder: a shutdown that is years ahead. If the placeholder disappears, somebody has cancelled the reboot,
+// and the agent backs off for reboot.back_off. This file has the placeholder, and users.go the warnings to logged-in users.
 package shutdown
 
 import (
@@ -25,13 +29,14 @@ type Notice struct {
 func (n *Notice) Cancellation(now time.Time) reason.List {
 	c := n.Journal.Cancelled
 	until := c.At.Add(n.Settings.Reboot.BackOff)
-	if c.BootID != n.BootID || c.At.After(now) || !until.After(now) { // the clock may have been ahead
+	isOver := !until.After(now) || c.At.After(now) // a time in the future is that of a wrong clock
+	if c.BootID != n.BootID || isOver {
 		return nil
 	}
 	return reason.List{{Code: reason.Cancelled, Until: until.UTC()}}
 }
 
-// Brake returns whether somebody has run shutdown -c, just now or within the back-off.
+// Brake returns a reason if somebody has run shutdown -c, just now or within the back-off.
 func (n *Notice) Brake(ctx context.Context, now time.Time) (reason.List, error) {
 	switch cancelled, err := n.isCancelled(ctx); {
 	case err != nil:
@@ -48,7 +53,8 @@ func (n *Notice) SetCancelled(now time.Time) {
 	n.Journal.Save()
 }
 
-// EndPlaceholder is RemovePlaceholder that remembers a cancellation, also of an attempt that ends for another reason.
+// EndPlaceholder removes the placeholder at the end of an attempt. If somebody has cancelled it, the back-off begins, even if the attempt
+// ends for another reason.
 func (n *Notice) EndPlaceholder(ctx context.Context, now time.Time) {
 	if cancelled, err := n.isCancelled(ctx); cancelled && err == nil {
 		n.SetCancelled(now)
@@ -56,6 +62,7 @@ func (n *Notice) EndPlaceholder(ctx context.Context, now time.Time) {
 	n.RemovePlaceholder(ctx)
 }
 
+// hasPlaceholder reports whether the agent has scheduled a placeholder in this boot, and has not removed it.
 func (n *Notice) hasPlaceholder() bool { return n.Journal.Placeholder == n.BootID && n.BootID != "" }
 
 // SetPlaceholder gives shutdown -c something to cancel. A machine without logind reboots without that. The
@@ -64,6 +71,7 @@ func (n *Notice) SetPlaceholder(ctx context.Context) {
 	if n.hasPlaceholder() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
 	defer cancel()
 	err := n.Machine.SetPlaceholder(ctx)
@@ -74,21 +82,24 @@ func (n *Notice) SetPlaceholder(ctx context.Context) {
 	}
 }
 
+// isCancelled reports whether logind no longer has the placeholder.
 func (n *Notice) isCancelled(ctx context.Context) (bool, error) {
 	if !n.hasPlaceholder() {
 		return false, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
 	defer cancel()
 	has, err := n.Machine.HasPlaceholder(ctx)
 	return !has, err
 }
 
-// RemovePlaceholder continues after an error: a placeholder that remains does no harm.
+// RemovePlaceholder removes the placeholder from logind. It only logs an error: a placeholder that remains does no harm.
 func (n *Notice) RemovePlaceholder(ctx context.Context) {
 	if !n.hasPlaceholder() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
 	defer cancel()
 	n.Warn("cannot remove the placeholder of the reboot from logind", n.Machine.RemovePlaceholder(ctx))
@@ -104,6 +115,7 @@ func (n *Notice) CheckScheduledShutdown(ctx context.Context) {
 	if err != nil || note == n.Scheduled {
 		return // without logind nobody schedules one
 	}
+
 	n.Scheduled = note
 	if note != "" {
 		n.Log.Warn(note)

@@ -16,6 +16,9 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
+// With blockers.users, people who are logged in delay the reboot: for a grace period in which they are warned, or without one until
+// they log out. This file keeps that period, and sends the warnings through logind.
+
 // gracePeriod is the time that logged-in users have between a warning and the reboot:
 //
 //	nobody ──► somebody: warn, wait ──► the time is over: reboot
@@ -35,28 +38,31 @@ const (
 	maxUsersBytes = 500
 )
 
-// observe evaluates who is logged in now. why says who delays the reboot, "" if nobody does. warn is
-// true if all must be told now. With a period of 0, they delay it until they log out.
+// observe advances the period with the sessions that exist now. why says who delays the reboot, and is "" if nobody does. warn says
+// that a warning is due. With a period of 0, users delay the reboot until they log out.
 func (g *gracePeriod) observe(now time.Time, period time.Duration, sessions []bus.Session) (why string, warn bool) {
 	var who []string
+	hasNewcomer := false
 	for _, s := range sessions {
 		who = append(who, s.String())
-		warn = warn || !slices.ContainsFunc(g.warned, func(w bus.Session) bool { return w.ID == s.ID })
+		hasNewcomer = hasNewcomer || !slices.ContainsFunc(g.warned, func(w bus.Session) bool { return w.ID == s.ID })
 	}
 	why = "logged in: " + line.Of(line.Few(who, ", ", maxUsersShown), maxUsersBytes)
+
 	switch {
-	case len(sessions) == 0:
+	case len(sessions) == 0: // whoever logs in next gets a whole period
 		*g = gracePeriod{}
 		return "", false
-	case period == 0:
+	case period == 0: // there is no time to announce
 		return why, false
-	case g.until.IsZero():
+	case g.until.IsZero(): // this is the first warning
 		g.until = now.Add(period)
-	case !now.Before(g.until):
+	case !now.Before(g.until): // the time is over
 		return "", false
 	}
+
 	g.warned = sessions
-	warn = warn || !now.Before(g.remind)
+	warn = hasNewcomer || !now.Before(g.remind)
 	if warn {
 		g.remind = g.nextReminder(now)
 	}
@@ -74,19 +80,21 @@ func (g *gracePeriod) nextReminder(now time.Time) time.Time {
 	return g.until
 }
 
-// WarnUsers tells logged-in users why the machine reboots, and returns who delays that. If left is above 0, ask again after it.
-// Otherwise the reasons block the reboot. The sessions of the operator who has asked for the reboot do not count.
+// WarnUsers tells logged-in users why the machine reboots, and returns who delays that. left is the rest of their grace period. If it
+// is 0, the reasons block the reboot for an unknown time. The sessions of the operator who has asked for the reboot do not count.
 func (n *Notice) WarnUsers(ctx context.Context, wanted string, operator bus.Person, now time.Time) (why reason.List, left time.Duration) {
 	users := &n.Settings.Blockers.Users
 	if !users.Block {
 		return nil, 0
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
 	sessions, err := n.Machine.Sessions(ctx)
 	if err != nil {
 		return reason.List{reason.New(reason.LoggedIn, "cannot find out who is logged in: "+err.Error())}, 0
 	}
+
 	who, warn := n.grace.observe(now, users.Grace, operator.Others(sessions))
 	switch {
 	case who == "":
@@ -106,12 +114,15 @@ func (n *Notice) Unwarn(ctx context.Context) error {
 	if n.grace.until.IsZero() {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
 	err := n.Machine.Unwarn(ctx, n.grace.until)
 	if _, refused := errors.AsType[dbus.Error](err); err != nil && !refused {
 		return err // the warning may have left a scheduled shutdown that logind would execute
 	}
+
+	// If logind has refused, asking again will not help.
 	n.Warn("cannot cancel the reboot warning", err)
 	n.grace = gracePeriod{}
 	return nil

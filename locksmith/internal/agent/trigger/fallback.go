@@ -11,11 +11,12 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/host/triggers"
 )
 
-// On a system with images, the sentinel command says whether an image waits for its boot. If it gives the same answer after the
-// reboot, the boot loader has fallen back to the old image. The machine is healthy then, but the next one must not follow.
+// On a system that updates by images, the sentinel command says whether a new image waits to be booted. If it gives the same answer
+// after the reboot, the boot loader has fallen back to the old image. The machine is healthy then, but the next one must not follow.
+// So this file remembers the answer in the journal, and has a health check that compares it.
 
-// noteAnswer remembers since which boot the sentinel command gives its answer. failed is the error of the triggers that did not
-// answer. noteAnswer returns that of the command.
+// noteAnswer remembers the answer of the sentinel command, and the boot in which it was first given. failed is the error of the triggers
+// that did not answer. If the command is one of them, noteAnswer returns its error, and changes nothing.
 func (q *Requests) noteAnswer(requests []triggers.Request, failed error) error {
 	if err, ok := errors.AsType[triggers.CommandError](failed); ok {
 		return err
@@ -23,10 +24,10 @@ func (q *Requests) noteAnswer(requests []triggers.Request, failed error) error {
 
 	i := slices.IndexFunc(requests, func(r triggers.Request) bool { return r.EndsWithReboot })
 	switch {
-	case i < 0:
+	case i < 0: // the command asks for no reboot
 		q.Journal.SetAnswer(journal.Answer{})
 	case requests[i].Why != q.Journal.Answer.Why:
-		// An agent of an earlier release may have rebooted for it.
+		// The answer is new to the journal, but an agent that did not record answers may have rebooted for it.
 		isSpent := q.handled.names(requests[i])
 		q.Journal.SetAnswer(journal.Answer{Why: requests[i].Why, BootID: q.BootID, IsSpent: isSpent})
 	}
@@ -45,6 +46,7 @@ func (q *Requests) CheckFallback(ctx context.Context) error {
 		return nil
 	}
 
+	// The journal may only be out of date, so ask the command again.
 	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
 	if err := q.noteAnswer(q.Machine.Wanted(ctx)); err != nil {
@@ -65,8 +67,8 @@ func (q *Requests) AcceptFallback() {
 	}
 }
 
-// RenewAnswer is for an update that has begun. It may stage another image for which the command gives the same answer, so an
-// answer that has had its reboot is a new request again. Otherwise a canary would pass an image that it has never booted.
+// RenewAnswer is called when an update has begun. The update may stage another image for which the command gives the same answer, so
+// an answer that has had its reboot becomes a new request. Otherwise a canary would pass an image that it has never booted.
 func (q *Requests) RenewAnswer() {
 	if answer := q.Journal.Answer; answer.IsSpent || q.hasOutlastedBoot() {
 		q.handled = handledRequests{}

@@ -11,6 +11,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/reason"
 )
 
+// This file stops the agent when trying again cannot help. There are two such loops: a drain that makes a blocker object, and is
+// undone each time; and a request that comes back after each reboot.
+
 // MaxUndoneDrains is how often the agent drains a machine whose blockers object only after the drain. The cause
 // may be the drain itself, such as an alert about the stopped service. Then no attempt can succeed.
 const MaxUndoneDrains = 3
@@ -25,8 +28,9 @@ type undoneDrains struct {
 
 // review forgets the drains if the request has ended or was made again, or if the settings have changed.
 func (u *undoneDrains) review(requests []triggers.Request, now time.Time, settings *config.Config) {
-	isNew := func(r triggers.Request) bool { return r.Made.After(u.last) && !r.Made.After(now) }
-	if len(requests) == 0 || slices.ContainsFunc(requests, isNew) || settings != u.settings {
+	isNew := func(r triggers.Request) bool { return isMadeSince(r, u.last, now) }
+	hasRequestChanged := len(requests) == 0 || slices.ContainsFunc(requests, isNew)
+	if hasRequestChanged || settings != u.settings {
 		*u = undoneDrains{}
 	}
 }
@@ -40,8 +44,8 @@ func (u *undoneDrains) refuses() string {
 		"let the blocker accept a drained machine, then touch the sentinel file or restart locksmithd", u.count, u.why)
 }
 
-// A request can outwit handledRequests: a program makes it again at each boot, or its text changes, or the agent
-// cannot see that the machine has booted. So the agent counts its reboots in a file, which a restart does not reset.
+// handledRequests does not recognize a request that a program makes again at each boot, or whose text changes. The agent may also
+// fail to see that the machine has booted. So the agent counts its reboots in a file, which a restart does not reset.
 const (
 	MaxRebootsInARow = 5
 	QuietPeriod      = 15 * time.Minute // without a request; it ends a row
@@ -55,7 +59,10 @@ func (q *Requests) Refusal() reason.List {
 	if why := q.undone.refuses(); why != "" {
 		return reason.List{reason.New(reason.DrainLoop, why)}
 	}
-	if n := q.Journal.RebootsInARow(); n >= MaxRebootsInARow && !q.Journal.IsCounted() && !q.IsForRollout {
+
+	// The limit stops neither a reboot that is under way, nor one that an operator has asked for with a rollout.
+	isExempt := q.Journal.IsCounted() || q.IsForRollout
+	if n := q.Journal.RebootsInARow(); n >= MaxRebootsInARow && !isExempt {
 		why := fmt.Sprintf("the machine has rebooted %d times in a row, and is asked again: %s; remove the cause, or delete %s",
 			n, q.reasons, q.StateDir.Path(journal.RebootsFile))
 		return reason.List{reason.New(reason.RebootLoop, why)}
@@ -65,6 +72,6 @@ func (q *Requests) Refusal() reason.List {
 
 // CountUndoneDrain notes that a blocker has objected after the drain. isLast says that the agent stops trying.
 func (q *Requests) CountUndoneDrain(now time.Time, blocked reason.List) (why reason.Reason, isLast bool) {
-	q.undone = undoneDrains{q.undone.count + 1, now, blocked.String(), q.Settings}
+	q.undone = undoneDrains{count: q.undone.count + 1, last: now, why: blocked.String(), settings: q.Settings}
 	return reason.New(reason.DrainLoop, q.undone.refuses()), q.undone.count >= MaxUndoneDrains
 }

@@ -1,5 +1,13 @@
-// Package trigger merges the requests for a reboot into one: those of the machine's triggers, and those of rollouts.
-// It also knows which requests must not cause another reboot.
+// Package trigger decides whether a machine wants to reboot, and keeps it from rebooting forever.
+//
+// A trigger is something on the machine that asks for a reboot, such as a sentinel file or update_engine. Each answers with a request,
+// which has a text. Rollouts make requests too. [Requests] merges them into one reason for the agent.
+//
+// A request does not always end with the reboot that it has asked for. Three files deal with that:
+//
+//   - handled.go remembers the requests that the last reboot has completed, so that they cause no second one. Those are called spent.
+//   - fallback.go fails the health checks if a request that remains shows that the machine has booted its old image.
+//   - loops.go stops the agent after too many reboots in a row, or too many drains that had to be undone.
 package trigger
 
 import (
@@ -13,36 +21,43 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
-// Requests is why a machine wants to reboot.
+// Requests says whether and why a machine wants to reboot. [Requests.Ask] brings it up to date.
 type Requests struct {
 	*setup.Setup
 	Journal *journal.Journal
 
-	Wanted       string    // why a reboot is requested, for operators; "": it is not
-	Since        time.Time // since when it is
+	Wanted       string    // why a reboot is requested, for operators; "" if none is
+	Since        time.Time // when that request began
 	IsDecided    bool      // Wanted is known: the triggers have answered, or the machine has rebooted
 	IsForRollout bool      // a rollout is among the requests
-	IsOwn        bool      // a trigger of the machine is, and the last reboot has not completed its request
+	IsOwn        bool      // a trigger is among them, and its request is not spent
 
-	reasons string // of the requests, joined by "; "
-	handled handledRequests
-	undone  undoneDrains
+	reasons string          // of the requests, joined by "; "
+	handled handledRequests // see handled.go
+	undone  undoneDrains    // see loops.go
 }
 
-// Ask finds out whether a reboot is wanted. It returns an error if nothing requests one but some triggers
-// have not answered. Then the last answer stays, and later stages wait for the next.
+// Ask asks the triggers, and merges their requests with those of the rollouts. It returns an error if nothing requests a reboot
+// but some triggers have not answered. Then the last answer stays, and later stages wait for the next.
 func (q *Requests) Ask(ctx context.Context, ofRollouts []triggers.Request, now time.Time) error {
 	requests, err := q.Machine.Wanted(ctx)
 	q.IsForRollout = len(ofRollouts) > 0
-	q.IsDecided = len(requests) > 0 || q.IsForRollout || err == nil
+
+	// One request is enough to decide for a reboot. To decide against it, all triggers must answer.
+	isRequested := len(requests) > 0 || q.IsForRollout
+	q.IsDecided = isRequested || err == nil
 	if !q.IsDecided {
 		return err
 	}
 	q.Warn("cannot check all triggers", err)
-	q.review(ctx, requests, err, now)
+
+	// Only the machine's own requests can outlast a reboot.
+	q.reviewHandled(ctx, requests, err, now)
 	q.IsOwn = len(requests) > 0 && q.handled.isZero()
 	q.noteNeed(requests, err, now)
 	_ = q.noteAnswer(requests, err) // without an answer, the last one stays
+
+	// From here on, the source of a request makes no difference.
 	requests = append(requests, ofRollouts...)
 	q.undone.review(requests, now, q.Settings)
 	if q.Wanted == "" || q.Since.After(now) { // the clock may have been ahead
@@ -52,8 +67,18 @@ func (q *Requests) Ask(ctx context.Context, ofRollouts []triggers.Request, now t
 	if q.reasons != "" {
 		q.Wanted = cmp.Or(q.Settings.Reboot.Reason, q.reasons)
 	}
-	q.expect(requests, err)
+	q.noteUpgrade(requests, err)
 	return nil
+}
+
+// SetManual makes an operator's command the reason for the reboot, until the next [Requests.Ask].
+func (q *Requests) SetManual(why string, now time.Time) {
+	if q.Wanted == "" {
+		q.Since = now
+	}
+	q.Wanted = why
+	q.IsDecided = true
+	q.IsForRollout = false
 }
 
 // noteNeed records since when the triggers have been asking. failed is the error of those that did not answer.
@@ -72,13 +97,14 @@ func (q *Requests) noteNeed(own []triggers.Request, failed error, now time.Time)
 	}
 }
 
-// expect records what the requests want to boot. failed is the error of the triggers that did not answer: what
-// those wanted stays.
-func (q *Requests) expect(requests []triggers.Request, failed error) {
+// noteUpgrade records which kernel or OS version the requests want to boot, for the check after the reboot. failed is the error of
+// the triggers that did not answer: what those wanted stays.
+func (q *Requests) noteUpgrade(requests []triggers.Request, failed error) {
 	if len(requests) == 0 || q.IsSpent() {
 		q.Journal.SetUpgrade(journal.Upgrade{})
 		return
 	}
+
 	u := journal.Upgrade{BootID: q.BootID, From: q.Running}
 	if failed != nil {
 		u.To = q.Journal.Upgrade.To
@@ -89,7 +115,8 @@ func (q *Requests) expect(requests []triggers.Request, failed error) {
 	q.Journal.SetUpgrade(u)
 }
 
-// exactKernel returns the kernel of a later request, unless that is only the beginning of the known one, as a rollout's may be.
+// exactKernel chooses between the kernels of two requests. The later one wins, unless it is only a prefix of the known one:
+// a rollout may ask for 6.12, and a trigger for 6.12.8-1.
 func exactKernel(known, later string) string {
 	if later == "" || machine.RunsKernel(known, later) {
 		return known
@@ -97,18 +124,23 @@ func exactKernel(known, later string) string {
 	return later
 }
 
-// RecordReboot saves the requests that the coming reboot completes.
+// RecordReboot saves the requests that the coming reboot completes. A reboot for a rollout does not count among those in a row.
 func (q *Requests) RecordReboot() {
 	q.Journal.RecordReboot(journal.LastReboot{BootID: q.BootID, Reason: q.Wanted, Requests: q.reasons}, !q.IsForRollout)
+}
+
+// RecordManualReboot is [Requests.RecordReboot] for a reboot that an operator has asked for. That is no sign of a loop.
+func (q *Requests) RecordManualReboot() {
+	q.Journal.RecordReboot(journal.LastReboot{BootID: q.BootID, Reason: q.Wanted, Requests: q.reasons}, false)
 }
 
 // Load reads which requests the last reboot has completed.
 func (q *Requests) Load() {
 	switch last, went := q.Journal.LastReboot(); {
-	case went.IsZero():
+	case went.IsZero(): // the agent did not reboot the machine
 	case last.Requests != "":
 		q.handled = handledRequests{reasons: last.Requests, wentDown: went}
-	default: // an earlier release has drained the machine
+	default: // earlier releases saved neither the requests nor the drain
 		q.Completed(last.Reason, went)
 		q.Journal.SetDrained(cmp.Or(q.Journal.Drained, last.BootID))
 	}
