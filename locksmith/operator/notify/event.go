@@ -13,6 +13,9 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
+// This file has the event, and its text for people. Names and reasons come from the machines, and a fleet can have thousands with
+// the same problem. So every part is cut to a limit, and machines with the same reason share a line.
+
 // Event is one message. Its JSON is promised to the users of the format json.
 type Event struct {
 	ID      string    `json:"id"`
@@ -42,11 +45,13 @@ func machineKind(k report.Kind) Kind  { return Kind("machine_" + k) }
 func outcomeKind(s report.State) Kind { return Kind("rollout_" + s) }
 
 func (k Kind) isOfMachine() bool { return strings.HasPrefix(string(k), "machine_") }
+
+// needsPerson reports whether an operator has to act on events of this kind.
 func (k Kind) needsPerson() bool {
-	return k != rolloutStarted && k != rolloutDone && k != outcomeKind(report.Canceled) && k != test
+	return !slices.Contains([]Kind{rolloutStarted, rolloutDone, outcomeKind(report.Canceled), test}, k)
 }
 
-// title has nobody's text, so no format needs to escape it. The kind was read from the store.
+// title returns the kind in words. It keeps only letters, because the kind was read from the store. So no format needs to escape it.
 func (k Kind) title() string {
 	return "locksmith: " + strings.Map(func(r rune) rune {
 		if r < 'a' || r > 'z' {
@@ -68,13 +73,14 @@ const (
 	maxText     = 3500
 )
 
-// add adds problems, or counts them.
+// add adds problems, cut to the limits. Those beyond maxProblems are only counted.
 func (e *Event) add(problems []report.Problem) {
 	for _, p := range problems {
 		if len(e.Problems) >= maxProblems {
 			e.More++
 			continue
 		}
+
 		p.Hostname, p.Why = line.Of(p.Hostname, setting.MaxTextBytes), line.Of(p.Why, maxWhy)
 		if _, err := p.Since.MarshalJSON(); err != nil { // machines report their own times
 			p.Since = time.Time{}
@@ -94,6 +100,7 @@ func codesOf(reasons reason.List) (codes reason.List) {
 
 // lines returns the message for people, without its title.
 func (e *Event) lines() []string {
+	// The first line says what the event is about.
 	about := "Group " + line.Of(e.Group, maxName)
 	if e.Rollout != "" {
 		about += ", rollout " + line.Of(e.Rollout, maxName)
@@ -105,6 +112,8 @@ func (e *Event) lines() []string {
 		about += ": " + line.Of(e.Summary, maxLine)
 	}
 	lines := []string{about}
+
+	// Each cause follows, as long as it fits. The rest is counted.
 	more := len(e.Problems) + e.More
 	causes := byCause(e.Problems)
 	for _, alike := range causes {
@@ -118,6 +127,7 @@ func (e *Event) lines() []string {
 	if more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more", more))
 	}
+
 	return append(lines, fmt.Sprintf("Event %s, %s", line.Of(e.ID, maxName), human.Time(e.Time.UTC())))
 }
 
@@ -146,6 +156,7 @@ func describe(alike []report.Problem, withAdvice bool) []string {
 	if len(names) > 0 {
 		text = strings.Join(names, ", ") + ": " + text
 	}
+
 	lines := []string{"- " + text}
 	for _, a := range alike[0].Advice {
 		if advice := "  " + line.Printable(a.When+": "+a.Command); withAdvice && len(advice) <= maxLine { // a command must not be cut

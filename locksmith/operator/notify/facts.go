@@ -3,7 +3,6 @@ package notify
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -16,15 +15,19 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// findings are the facts about one group at one moment. Add the rollouts first: their machines are told about with them.
+// This file decides what is worth a message. It turns the plan of a group, the reports of its rollouts and its history into facts, and
+// gives each a scope, so that a lasting problem is told once. The package comment defines these terms.
+
+// findings are the facts about one group at one moment. Add the rollouts first: a problem of one of their machines is told as part of
+// the rollout, and not a second time by itself.
 type findings struct {
 	group  string
 	now    time.Time
 	facts  []fact
-	scopes map[string]bool // that last
+	scopes map[string]bool // those that have not ended
 
-	inRollout machine.Index[bool]      // a rollout watches their reboots
-	lastIn    machine.Index[time.Time] // when one last did; it outlasts the round
+	inRollout machine.Index[bool]      // the machines whose reboot a rollout waits for
+	lastIn    machine.Index[time.Time] // when each was last in a rollout; kept from round to round
 }
 
 // leaveTime is how long an agent may take to notice that a rollout no longer asks anything of it.
@@ -34,8 +37,10 @@ func newFindings(group string, now time.Time, lastIn machine.Index[time.Time]) *
 	return &findings{group: group, now: now, scopes: map[string]bool{}, inRollout: machine.Index[bool]{}, lastIn: lastIn}
 }
 
+// add adds a fact. Without an event, it counts as told, and causes no message.
 func (f *findings) add(scope, name string, e *Event) {
-	f.scopes[scope], f.facts = true, append(f.facts, fact{scope, name, e})
+	f.scopes[scope] = true
+	f.facts = append(f.facts, fact{scope, name, e})
 }
 
 func (f *findings) event(kind Kind, rollout, summary string, problems ...report.Problem) *Event {
@@ -60,12 +65,18 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 		if m.IsGuestOf(f.group) { // a restart is told in its machine's group
 			continue
 		}
+
+		// Keep the machine's scopes open, even if it has no problem at this moment.
 		if m.IsAbsent() {
 			f.scopes[machineScope(report.KindMissing, m.ID, m.Hostname)] = true
 		}
-		if m.Wanted != "" || m.Holder != nil || m.Undecided || m.Unhealthy {
+		mayNeedReboot := m.Wanted != "" || m.Undecided
+		isOutOfService := m.Holder != nil || m.Unhealthy
+		if mayNeedReboot || isOutOfService {
 			f.scopes[machineScope(report.KindFailed, m.ID, m.Hostname)] = true
 		}
+
+		// A machine whose rollout has just ended may still report that it waits for it.
 		isLeaving := m.Standing == plan.Kept && f.now.Sub(f.lastIn.Get(m.Identity())) < leaveTime
 		for _, problem := range report.Diagnose(f.group, m, stuckAfter, f.now) {
 			if problem.IsUrgent() && !isLeaving {
@@ -73,6 +84,7 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 			}
 		}
 	}
+
 	if pause := p.Standing.Pause; pause != nil && pause.IsBreaker() {
 		problem := report.DiagnosePause(f.group, pause)
 		f.add(digest("breaker", pause.Since.UTC().String()), "open", f.event(breakerOpen, "", "too many returns have failed in a row", problem))
@@ -82,6 +94,7 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 // nameOf returns the name of the fact that a machine has a problem.
 func nameOf(p *report.Problem) string { return string(p.Kind) + p.Step }
 
+// addProblem adds the problem of a machine, unless a rollout tells about that machine.
 func (f *findings) addProblem(p *report.Problem) {
 	if !f.inRollout.Get(p.Identity()) {
 		f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(p), f.event(machineKind(p.Kind), "", "", *p))
@@ -125,24 +138,31 @@ const maxAge = 24 * time.Hour
 func rolloutScope(id string) string { return digest("rollout", id) }
 
 // addRollout adds the start of a rollout, the problems of its machines, and its outcome. Unless isSettled, it is too early to
-// say that the rollout has failed or is stuck.
+// say that the rollout has halted.
 func (f *findings) addRollout(r *report.Report, l *ledger, isSettled bool) {
 	scope := rolloutScope(r.ID)
-	wasTold := len(l.Told[scope]) > 0
-	if r.State.IsOver() && !wasTold && f.now.Sub(r.Ended) > maxAge && !r.AwaitsCancel(f.now) {
+
+	// A webhook that was just set up gets no messages about old rollouts, unless one still needs an operator.
+	isOld := r.State.IsOver() && f.now.Sub(r.Ended) > maxAge
+	isOfInterest := len(l.Told[scope]) > 0 || r.AwaitsCancel(f.now)
+	if isOld && !isOfInterest {
 		f.add(scope, over, nil)
 		return
 	}
-	if hasBegun := !f.now.Before(r.Begins) && (r.Canceled == nil || !r.Canceled.At.Before(r.Begins)); hasBegun {
+
+	wasCanceledEarly := r.Canceled != nil && r.Canceled.At.Before(r.Begins)
+	if !f.now.Before(r.Begins) && !wasCanceledEarly {
 		f.add(scope, started, f.event(rolloutStarted, r.ID, purpose(&r.Rollout)))
 	}
+
 	news := f.addTargets(r, l)
 	outcome := f.event(outcomeKind(r.State), r.ID, result(r), r.Problems...)
+	isOnlyPaused := len(r.Problems) > 0 && countCauses(r) == 0
 	switch {
 	case r.State.IsOver():
 		f.add(scope, over, outcome)
-	case isOnlyPaused(r): // a person has decided that, or breakerOpen tells of it
-	case r.State.IsOutcome():
+	case r.State == report.Stuck && isOnlyPaused: // an operator has decided that, or the event breakerOpen tells of it
+	case r.State.IsOutcome(): // it has halted
 		outcome.Repeats = f.announceHalt(r, l, news)
 		if isSettled {
 			f.add(haltScope(r.ID), string(r.State), outcome)
@@ -150,24 +170,31 @@ func (f *findings) addRollout(r *report.Report, l *ledger, isSettled bool) {
 	}
 }
 
+// countCauses counts the problems of a rollout, without the pauses of its group or of the cluster.
+func countCauses(r *report.Report) (n int) {
+	for _, p := range r.Problems {
+		if p.Kind != report.KindPaused {
+			n++
+		}
+	}
+	return n
+}
+
 // haltScope returns the scope that lasts while a rollout has failed or is stuck.
 func haltScope(id string) string { return digest("halt", id) }
 
-// announceHalt lets the new events of machines say that their rollout has stopped, unless the rollout has further problems.
-// It reports whether such events tell of the halt, in this round or an earlier one.
+// announceHalt saves people a second message when a machine's problem halts its rollout. If news, the new events of machines, cover
+// all causes of the halt, it adds the halt to their summaries. It reports whether it has done so, in this round or an earlier one.
 func (f *findings) announceHalt(r *report.Report, l *ledger, news []*Event) bool {
 	scope := haltScope(r.ID)
-	causes := 0
-	for _, p := range r.Problems {
-		if p.Kind != report.KindPaused { // as in isOnlyPaused
-			causes++
-		}
-	}
-	name := fmt.Sprintf("announced %s %d", r.State, causes)
 	f.scopes[scope] = true
+
+	causes := countCauses(r)
+	name := fmt.Sprintf("announced %s %d", r.State, causes)
 	if len(news) == 0 || len(news) < causes {
 		return l.hasTold(scope, name)
 	}
+
 	for _, e := range news {
 		e.Summary = "the rollout cannot continue without you: " + result(r)
 	}
@@ -184,32 +211,35 @@ func (f *findings) dropRepeats() {
 	}
 }
 
-// isOnlyPaused reports whether nothing but pauses outside a rollout makes it stuck.
-func isOnlyPaused(r *report.Report) bool {
-	isOther := func(p report.Problem) bool { return p.Kind != report.KindPaused }
-	return r.State == report.Stuck && len(r.Problems) > 0 && !slices.ContainsFunc(r.Problems, isOther)
-}
-
 // addTargets adds each problem of a machine once for each attempt. It returns the events that the ledger does not know yet.
 func (f *findings) addTargets(r *report.Report, l *ledger) (news []*Event) {
+	// Note the machines about which this rollout tells. A rollout of restarts says nothing about their reboots.
+	watchesReboots := r.Unit == "" && !r.State.IsOver()
 	attempts := machine.Index[int]{}
 	for _, m := range r.Targets {
 		attempts.Set(m.Identity(), m.Attempt)
-		if r.Unit == "" && !r.State.IsOver() && m.State != rollout.Done && m.State != report.Skipped {
+		isFinished := m.State == rollout.Done || m.State == report.Skipped
+		if watchesReboots && !isFinished {
 			f.inRollout.Set(m.Identity(), true)
 			f.lastIn.Set(m.Identity(), f.now)
 		}
 	}
+
 	for _, p := range r.Problems {
-		if attempt := attempts.Get(p.Identity()); attempt > 0 {
-			name := digest(p.ID, strings.ToLower(p.Hostname), nameOf(&p), fmt.Sprint(attempt))
-			e := f.event(machineKind(p.Kind), r.ID, "", p)
-			f.add(rolloutScope(r.ID), name, e)
-			f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(&p), nil)
-			if !l.hasTold(rolloutScope(r.ID), name) {
-				news = append(news, e)
-			}
+		attempt := attempts.Get(p.Identity())
+		if attempt <= 0 { // the problem is that of a group, or of a machine outside the rollout
+			continue
 		}
+
+		name := digest(p.ID, strings.ToLower(p.Hostname), nameOf(&p), fmt.Sprint(attempt))
+		e := f.event(machineKind(p.Kind), r.ID, "", p)
+		f.add(rolloutScope(r.ID), name, e)
+		if !l.hasTold(rolloutScope(r.ID), name) {
+			news = append(news, e)
+		}
+
+		// The problem must not be told again when the machine leaves the rollout.
+		f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(&p), nil)
 	}
 	return news
 }
@@ -239,6 +269,7 @@ func result(r *report.Report) string {
 	for _, leftover := range r.Leftovers() {
 		text += "; " + leftover
 	}
+
 	switch {
 	case r.Canceled != nil:
 		return text + "; " + report.Decided("cancelled", r.Canceled)

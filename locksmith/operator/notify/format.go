@@ -9,8 +9,8 @@ import (
 	"github.com/coordd/coordd/locksmith/config"
 )
 
-// Machines choose their names, and hooks their errors. So each format gets the text in a form in which its service reads no
-// markup, no mention, and no link that hides its address.
+// This file encodes an event for each kind of webhook. Machines choose their names, and hooks their errors, so the text cannot be trusted.
+// Each format gets it in a form in which its service reads no markup, no mention, and no link that hides its address.
 
 type object = map[string]any
 
@@ -41,15 +41,15 @@ func asJSON(document any) (http.Header, []byte) {
 	return http.Header{"Content-Type": {"application/json"}}, body
 }
 
-// forSlack: mentions and links are written in angle brackets. Without link_names, an @ is only a character.
+// forSlack escapes the text, because mentions and links are written in angle brackets. Without link_names, an @ is only a character.
 func forSlack(e *Event) object {
 	escape := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 	text := e.Kind.title() + "\n" + strings.Join(e.lines(), "\n")
 	return object{"text": escape.Replace(text), "mrkdwn": false, "unfurl_links": false, "unfurl_media": false}
 }
 
-// forMattermost: only a code block has neither Markdown nor mentions. Even there the server rewrites Slack's angle
-// brackets, and no escape prevents that.
+// forMattermost puts the text into a code block, the only place without Markdown and mentions. Even there the server rewrites
+// Slack's angle brackets, and no escape prevents that.
 func forMattermost(e *Event) object {
 	text, fence := strings.ReplaceAll(strings.Join(e.lines(), "\n"), "<", "‹"), "```"
 	for strings.Contains(text, fence) {
@@ -69,7 +69,7 @@ func forTeams(e *Event) object {
 	return object{"type": "message", "attachments": []object{{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}}}
 }
 
-// forNtfy: the body is the message. It is plain text unless a header says otherwise.
+// forNtfy returns the message as the body. ntfy takes it as plain text unless a header says otherwise.
 func forNtfy(e *Event) (http.Header, []byte) {
 	header := http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "X-Title": {e.Kind.title()}}
 	if e.Kind.needsPerson() {

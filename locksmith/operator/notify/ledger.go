@@ -13,6 +13,9 @@ import (
 	"github.com/coordd/coordd/locksmith/operator/report"
 )
 
+// A notifier finds the same facts in each round, and another agent may replace it at any time. The ledger, which is in the store, makes
+// sure that each fact is told once. It also merges the events of many machines, so that one cause on a whole fleet is one message.
+
 // ledger is what a group has been told, or is about to be.
 type ledger struct {
 	Outbox []Event `json:"outbox,omitempty"` // oldest first; the first may have been sent
@@ -40,7 +43,7 @@ func digest(parts ...string) string {
 
 const (
 	maxSingle = 3   // events of one kind about machines in one round; more become one
-	crowded   = 5   // events in the outbox from which on further machines join one that waits
+	crowded   = 5   // with so many events in the outbox, further machines join one that waits
 	maxOutbox = 100 // beyond that, the oldest events that wait are dropped
 )
 
@@ -52,6 +55,8 @@ func (l *ledger) update(found *findings, now time.Time) (dropped int) {
 	if l.Told == nil {
 		l.Told = map[string][]string{}
 	}
+
+	// Collect the events of the facts that were not told yet.
 	var events []*Event
 	count := map[topic]int{}
 	for _, f := range found.facts {
@@ -64,7 +69,9 @@ func (l *ledger) update(found *findings, now time.Time) (dropped int) {
 			count[f.event.topic()]++
 		}
 	}
-	frozen := min(len(l.Outbox), 1) // a repeated event must not differ
+
+	// Put them into the outbox. Its first event may have been sent already, and must be the same if it is sent again.
+	frozen := min(len(l.Outbox), 1)
 	for _, e := range events {
 		areMany := count[e.topic()] > maxSingle || len(l.Outbox) >= crowded
 		if e.Kind.isOfMachine() && join(l.Outbox[frozen:], e, areMany) {
@@ -73,6 +80,8 @@ func (l *ledger) update(found *findings, now time.Time) (dropped int) {
 		e.ID, e.Time = digest(rand.Text()), now.UTC()
 		l.Outbox = append(l.Outbox, *e)
 	}
+
+	// The ledger must stay small while the webhook is down.
 	dropped = max(0, len(l.Outbox)-maxOutbox)
 	l.Outbox = slices.Delete(l.Outbox, frozen, frozen+dropped)
 	return dropped
@@ -91,10 +100,12 @@ func (e *Event) topic() topic { return topic{e.Kind, e.Rollout} }
 func join(waiting []Event, e *Event, anyCause bool) bool {
 	hasCause := func(p report.Problem) bool { return p.Why == e.Problems[0].Why }
 	for i := range slices.Backward(waiting) {
-		if waiting[i].topic() == e.topic() && (anyCause || slices.ContainsFunc(waiting[i].Problems, hasCause)) {
-			waiting[i].add(e.Problems)
-			waiting[i].Summary = cmp.Or(e.Summary, waiting[i].Summary)
-			waiting[i].ID = digest(rand.Text()) // it may have been sent past a refused event
+		other := &waiting[i]
+		causeFits := anyCause || slices.ContainsFunc(other.Problems, hasCause)
+		if other.topic() == e.topic() && causeFits {
+			other.add(e.Problems)
+			other.Summary = cmp.Or(e.Summary, other.Summary)
+			other.ID = digest(rand.Text()) // its old content may have been sent ahead of a refused event
 			return true
 		}
 	}

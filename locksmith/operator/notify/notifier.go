@@ -3,6 +3,7 @@ package notify
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -21,6 +22,9 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/retry"
 )
+
+// This file has the loop of a notifier. In each round it makes sure that it is elected, compares the fleet with the ledgers of its
+// groups, and sends what is in their outboxes.
 
 const (
 	standbyInterval = 10 * time.Second
@@ -97,14 +101,10 @@ func (n *Notifier) Run(ctx context.Context) {
 
 // warn logs a lasting error only once; nil ends it.
 func (n *Notifier) warn(message string, err error) {
-	text := ""
-	if err != nil {
-		text = err.Error()
-	}
-	if text != "" && text != n.warned[message] {
+	if err != nil && err.Error() != n.warned[message] {
 		n.Log.Warn(message, "error", err)
 	}
-	n.warned[message] = text
+	n.warned[message] = fmt.Sprint(err)
 }
 
 // round does what is due, and returns the time until the next round.
@@ -113,13 +113,20 @@ func (n *Notifier) round(ctx context.Context) (rest time.Duration, err error) {
 	if err != nil || !n.candidate.IsElected() {
 		return standbyInterval, err
 	}
+
+	// The longer the fleet takes to read, the less often it is read.
 	began := time.Now()
 	ledgers, err := n.review(ctx, isFirst)
 	rest = min(max(minRest, restFactor*time.Since(began)), maxRest)
 	err = errors.Join(err, n.deliverAll(ctx, ledgers))
 	if err == nil {
 		n.failures = 0
-	} else if n.failures++; n.failures >= maxFailures {
+		return rest, nil
+	}
+
+	// The cause may be this machine's network or settings, so let another agent try.
+	n.failures++
+	if n.failures >= maxFailures {
 		n.resign()
 		return 2 * standbyInterval, err
 	}
@@ -130,11 +137,14 @@ func (n *Notifier) round(ctx context.Context) (rest time.Duration, err error) {
 func (n *Notifier) review(ctx context.Context, isFirst bool) (saved map[string]*ledger, err error) {
 	short, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
+
+	// An agent that may not read rollouts still tells about machines.
 	rollouts, err := n.reader.Store().List(short, "")
 	if err != nil && !storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, err
 	}
 	n.warn("cannot tell about rollouts", err)
+
 	groups := []string{n.Group}
 	fleet, err := n.reader.Fleet(short)
 	if err == nil && isFirst {
@@ -143,12 +153,15 @@ func (n *Notifier) review(ctx context.Context, isFirst bool) (saved map[string]*
 	if err != nil {
 		return nil, err
 	}
+
+	// An error in one group does not keep the others from their messages.
 	n.lastIn.DeleteFunc(func(at time.Time) bool { return n.now().Sub(at) >= leaveTime })
 	r := &reviewer{Notifier: n, fleet: fleet, rollouts: rollouts, wasHalted: n.halted}
 	n.halted, saved = map[string]bool{}, map[string]*ledger{}
 	for _, group := range groups {
 		l, failed := r.review(ctx, group)
-		if err = errors.Join(err, failed); failed == nil {
+		err = errors.Join(err, failed)
+		if failed == nil {
 			saved[group] = l
 		}
 	}
@@ -160,7 +173,9 @@ func (n *Notifier) withOrphans(ctx context.Context, fleet *slots.Snapshot) ([]st
 	elected, err := n.notifiers(ctx, n.reader.Client())
 	groups := []string{n.Group}
 	for name, g := range fleet.Groups {
-		if name != n.Group && elected[n.notifierKey(name)] == nil && !slices.ContainsFunc(g.Agents, func(a slots.Status) bool { return a.Notifies }) {
+		hasNotifier := name == n.Group || elected[n.notifierKey(name)] != nil
+		hasWebhook := slices.ContainsFunc(g.Agents, func(a slots.Status) bool { return a.Notifies })
+		if !hasNotifier && !hasWebhook {
 			groups = append(groups, name)
 		}
 	}
@@ -183,6 +198,8 @@ func (r *reviewer) review(ctx context.Context, group string) (*ledger, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// Collect the facts. Only the format json, which is for programs, gets events that repeat others.
 	before, found := l.encode(), newFindings(group, r.now(), r.lastIn)
 	if err := r.addRollouts(ctx, found, l); err != nil {
 		return nil, err
@@ -194,6 +211,8 @@ func (r *reviewer) review(ctx context.Context, group string) (*ledger, error) {
 	if r.Settings.Format != config.FormatJSON {
 		found.dropRepeats()
 	}
+
+	// Most rounds find nothing new, and write nothing.
 	if dropped := l.update(found, found.now); dropped > 0 {
 		r.Log.Warn("too many notifications wait; dropping the oldest", "other_group", group, "dropped", dropped)
 	}
@@ -203,16 +222,21 @@ func (r *reviewer) review(ctx context.Context, group string) (*ledger, error) {
 	return l, r.save(ctx, group, l)
 }
 
+// addRollouts adds the facts about the rollouts of a group.
 func (r *reviewer) addRollouts(ctx context.Context, found *findings, l *ledger) error {
 	for _, record := range r.rollouts {
 		if record.Group != found.group {
 			continue
 		}
+
+		// The scope lasts as long as the record. Once the end was told, the machines need not be read or remembered.
 		scope := rolloutScope(record.ID)
-		if found.scopes[scope] = true; l.hasTold(scope, over) && !record.IsActive(found.now) {
-			l.Told[scope] = []string{started, over} // the others are of no use now
+		found.scopes[scope] = true
+		if l.hasTold(scope, over) && !record.IsActive(found.now) {
+			l.Told[scope] = []string{started, over}
 			continue
 		}
+
 		status, err := r.reader.ReadWith(ctx, record, r.fleet, found.now)
 		if _, isDamaged := errors.AsType[*slots.DamagedError](err); isDamaged || errors.Is(err, rollout.ErrNotFound) {
 			continue
@@ -223,7 +247,8 @@ func (r *reviewer) addRollouts(ctx context.Context, found *findings, l *ledger) 
 		if l.hasTold(scope, over) && !status.State.IsOver() { // a retry has revived it
 			l.Told[scope] = []string{started}
 		}
-		// Agents need a moment after a retry. So two rounds must agree, and the second must have all news.
+
+		// Agents need a moment after a retry. So a halt counts only if two rounds see it, and the second reads the store afresh.
 		r.halted[record.ID] = status.State.IsOutcome()
 		if r.halted[record.ID] && !r.wasHalted[record.ID] {
 			r.live.Expire()
@@ -233,6 +258,7 @@ func (r *reviewer) addRollouts(ctx context.Context, found *findings, l *ledger) 
 	return nil
 }
 
+// addHistory adds the failures that the history of a group has gained since the last round.
 func (r *reviewer) addHistory(ctx context.Context, found *findings, l *ledger) error {
 	g, err := slots.NewGroup(r.reader.Client(), r.Prefix, found.group)
 	if err != nil || unitname.IsGroup(found.group) { // a stray key; or failed restarts, which keep their slots
@@ -242,12 +268,17 @@ func (r *reviewer) addHistory(ctx context.Context, found *findings, l *ledger) e
 	if _, isDamaged := errors.AsType[*slots.DamagedError](err); err != nil && !isDamaged {
 		return err
 	}
+
 	after := l.History
 	if after == 0 { // what happened before anybody listened is no news
 		after = r.candidate.Revision()
 	}
 	events = slices.DeleteFunc(events, func(e slots.Event) bool { return e.Revision > r.fleet.Revision }) // the next plan has them
-	if last := found.addHistory(events, after); last != 0 || l.History == 0 && len(events) > 0 {
+	last := found.addHistory(events, after)
+
+	// Move the mark only for a failure, or to set it for the first time. Otherwise each reboot would cost a write.
+	needsFirstMark := l.History == 0 && len(events) > 0
+	if last != 0 || needsFirstMark {
 		l.History = max(last, after)
 	}
 	return nil

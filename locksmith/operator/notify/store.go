@@ -12,9 +12,13 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has what notifiers keep in the store: the election of one for each group, and the ledgers. A notifier that has lost its
+// election may not know that yet, so a ledger is written only if it has not changed since it was read.
+
 func (c *Config) notifierKey(group string) string {
 	return c.Prefix + "/notifiers/" + url.QueryEscape(group)
 }
+
 func (c *Config) ledgerKey(group string) string {
 	return c.Prefix + "/notifications/" + url.QueryEscape(group)
 }
@@ -43,6 +47,8 @@ func (c *Config) notifiers(ctx context.Context, from *clientv3.Client) (map[stri
 func (n *Notifier) campaign(ctx context.Context) (isFirst bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
+
+	// Drop what is left of an earlier term, and stand for election unless another agent is the notifier.
 	if !n.candidate.IsElected() {
 		n.resign()
 		if n.candidate.StandsBy(ctx, n.now()) {
@@ -52,6 +58,8 @@ func (n *Notifier) campaign(ctx context.Context) (isFirst bool, err error) {
 			return false, err
 		}
 	}
+
+	// Check in each round that the key is still ours, because its lease may have expired.
 	if n.reader, err = n.live.Reader(ctx, n.now()); err != nil {
 		return false, err
 	}
@@ -64,6 +72,7 @@ func (n *Notifier) campaign(ctx context.Context) (isFirst bool, err error) {
 		n.resign()
 		return false, nil
 	}
+
 	for _, kv := range all {
 		if kv.CreateRevision < own.CreateRevision {
 			return false, nil
@@ -93,7 +102,7 @@ func (c *Config) load(ctx context.Context, from *clientv3.Client, group string) 
 	return l, nil
 }
 
-// decodeLedger takes a ledger that is damaged for an empty one: to tell something twice is the lesser evil.
+// decodeLedger treats a damaged ledger as an empty one: it is better to tell something twice than to tell nothing.
 func decodeLedger(value []byte) *ledger {
 	l := &ledger{}
 	if err := json.Unmarshal(value, l); err != nil {

@@ -20,6 +20,9 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// This file posts one event to the webhook, and interprets the answer. The URL of a webhook is usually its only secret, and errors end
+// up in logs, so no error may contain it.
+
 const (
 	sendTimeout   = 10 * time.Second
 	maxRetryAfter = time.Hour // a wrong header must not silence a group for long
@@ -44,6 +47,7 @@ func Send(ctx context.Context, c *config.Notify, e *Event) error {
 	if err != nil {
 		return err
 	}
+
 	response, err := transport.RoundTrip(request) // a client would add the URL to errors
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -54,17 +58,20 @@ func Send(ctx context.Context, c *config.Notify, e *Event) error {
 		return fmt.Errorf("cannot reach the webhook: %s", line.Of(strings.ReplaceAll(err.Error(), request.URL.Hostname(), "HOST"), maxWhy))
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode >= http.StatusOK && response.StatusCode < http.StatusMultipleChoices {
 		return nil
 	}
 	return &statusError{status: response.StatusCode, retryAfter: retryAfter(response.Header, time.Now()), urlSetting: c.URLSetting()}
 }
 
+// newRequest returns the request for an event, with the credentials of the URL or of notify.token_file.
 func newRequest(ctx context.Context, c *config.Notify, e *Event) (*http.Request, error) {
 	u, err := c.ReadURL()
 	if err != nil {
 		return nil, err
 	}
+
 	header, body := encode(c.Format, e)
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(body))
 	if err != nil { // it would quote the URL
@@ -72,12 +79,14 @@ func newRequest(ctx context.Context, c *config.Notify, e *Event) (*http.Request,
 	}
 	request.Header = header
 	header.Set("User-Agent", "locksmithd")
+
 	if password, _ := u.User.Password(); u.User != nil {
 		request.SetBasicAuth(u.User.Username(), password)
 	}
 	if c.TokenFile == "" {
 		return request, nil
 	}
+
 	content, err := input.ReadRegularFile(c.TokenFile, maxTokenBytes)
 	if err != nil {
 		return nil, fmt.Errorf("notify.token_file: %w", err)
@@ -90,6 +99,7 @@ func newRequest(ctx context.Context, c *config.Notify, e *Event) (*http.Request,
 	return request, nil
 }
 
+// newTransport returns a transport for one request, with the CAs and the proxy of the settings.
 func newTransport(c *config.Notify) (*http.Transport, error) {
 	roots, err := fetch.ReadCAs(c.CAFile)
 	if err != nil {
@@ -126,15 +136,20 @@ func (e *statusError) Error() string {
 	return fmt.Sprintf("the webhook answers %d %s%s", e.status, http.StatusText(e.status), advice)
 }
 
+// blamesContent reports whether the status says that the body of the request is wrong.
 func (e *statusError) blamesContent() bool {
-	return e.status == http.StatusBadRequest || e.status == http.StatusRequestEntityTooLarge ||
-		e.status == http.StatusUnsupportedMediaType || e.status == http.StatusUnprocessableEntity
+	switch e.status {
+	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
+		return true
+	}
+	return false
 }
 
 // mayAcceptOthers reports whether the cause may be in the event. Firewalls answer 403 for that, and faulty handlers 500.
 func (e *statusError) mayAcceptOthers() bool {
 	isBusy := e.retryAfter > 0 || e.status == http.StatusTooManyRequests || e.status == http.StatusRequestTimeout
-	return !isBusy && e.status >= http.StatusBadRequest && e.status <= http.StatusInternalServerError
+	isRefusal := e.status >= http.StatusBadRequest && e.status <= http.StatusInternalServerError
+	return isRefusal && !isBusy
 }
 
 // retryAfter returns how long an answer asks to wait, in seconds or by a date, up to maxRetryAfter.
@@ -143,6 +158,7 @@ func retryAfter(header http.Header, now time.Time) time.Duration {
 	if seconds, err := strconv.ParseFloat(text, 64); err == nil && seconds > 0 {
 		return time.Duration(min(seconds, maxRetryAfter.Seconds()) * float64(time.Second))
 	}
+
 	until, err := http.ParseTime(text)
 	if err != nil {
 		return 0
