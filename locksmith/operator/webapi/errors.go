@@ -19,6 +19,10 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
+// This file turns errors into responses. The packages below say what is wrong, but not which route or field helps, so the advice for
+// clients of this API is added here.
+
+// apiError is the body of a response that reports an error, in the form of the JSON API of the store.
 type apiError struct {
 	status  int
 	Code    codes.Code `json:"code"`
@@ -47,12 +51,43 @@ var (
 	errBusy      = fail(codes.ResourceExhausted, "too many answers wait for their clients: try again later")
 )
 
-// apiErrorOf converts an error to a response that says what went wrong and what
-// to do.
+// knownErrors has the code of each error that a request can cause, and what follows its text. The text of some has advice already.
+var knownErrors = []struct {
+	is     error
+	code   codes.Code
+	advice string
+}{
+	{rollout.ErrInvalid, codes.InvalidArgument, ""},
+	{rollout.ErrNotFound, codes.NotFound, ""},
+	{rollout.ErrNoMachines, codes.NotFound, ""},
+	{rollout.ErrConflict, codes.FailedPrecondition, ""},
+
+	// The console knows the first of these by its code.
+	{operator.ErrJoinedPause, codes.AlreadyExists, ". If none of these reasons applies any more, give force"},
+	{operator.ErrShorterHold, codes.AlreadyExists, ". To shorten it, unhold the machine first"},
+
+	{slots.ErrNotMissing, codes.FailedPrecondition, ""},
+	{slots.ErrName, codes.InvalidArgument, ""},
+	{slots.ErrMax, codes.InvalidArgument, ""},
+	{slots.ErrPolicy, codes.InvalidArgument, ""},
+	{slots.ErrNotHeld, codes.NotFound, ": see plan for the machines that hold one"},
+	{slots.ErrNotOnHold, codes.NotFound, ": see plan for the holds"},
+
+	{rpctypes.ErrUserEmpty, codes.InvalidArgument, ": log in at /v3/auth/authenticate, and send the token in the header Authorization"},
+	{rpctypes.ErrInvalidAuthToken, codes.Unauthenticated, ": log in again"},
+	{rpctypes.ErrAuthOldRevision, codes.InvalidArgument, ": log in again"},
+	{rpctypes.ErrUserNotFound, codes.FailedPrecondition, ": log in as another user"},
+	{rpctypes.ErrPermissionDenied, codes.PermissionDenied, ": the role " + reserved.RoleOperator + " permits reading and writing all keys that start with " + keys + " and " + rolloutKeys},
+	{context.DeadlineExceeded, codes.Unavailable, ": check that a majority of the members is running, and try again"},
+}
+
+// apiErrorOf converts an error to a response that says what went wrong and what to do.
 func apiErrorOf(err error) apiError {
 	if f, ok := errors.AsType[apiError](err); ok {
 		return f
 	}
+
+	// These errors are known by their types.
 	if changed, ok := errors.AsType[*operator.ChangedError](err); ok {
 		return fail(codes.Aborted, "%v", changed)
 	}
@@ -68,20 +103,8 @@ func apiErrorOf(err error) apiError {
 		}
 		return fail(codes.FailedPrecondition, "%v: give the machine id", err)
 	}
-	switch { // the texts of these say what to do
-	case errors.Is(err, rollout.ErrInvalid):
-		return invalid("%v", err)
-	case errors.Is(err, rollout.ErrNotFound), errors.Is(err, rollout.ErrNoMachines):
-		return fail(codes.NotFound, "%v", err)
-	case errors.Is(err, rollout.ErrConflict):
-		return fail(codes.FailedPrecondition, "%v", err)
-	}
-	if errors.Is(err, operator.ErrJoinedPause) { // the console knows this refusal by its code
-		return fail(codes.AlreadyExists, "%v. If none of these reasons applies any more, give force", err)
-	}
-	if errors.Is(err, operator.ErrShorterHold) {
-		return fail(codes.AlreadyExists, "%v. To shorten it, unhold the machine first", err)
-	}
+
+	// The way out of an unreadable key depends on what it held: a rollout, the slot of a machine, or limits.
 	if damaged, ok := errors.AsType[*slots.DamagedError](err); ok {
 		if strings.HasPrefix(damaged.Key, rolloutKeys) {
 			return fail(codes.FailedPrecondition, "%v: cancel the rollout, and start another", err)
@@ -91,28 +114,10 @@ func apiErrorOf(err error) apiError {
 		}
 		return fail(codes.FailedPrecondition, "%v: if no newer version wrote it, delete the key and set the limits again", err)
 	}
-	if errors.Is(err, slots.ErrNotMissing) {
-		return fail(codes.FailedPrecondition, "%v", err)
-	}
-	if errors.Is(err, slots.ErrName) || errors.Is(err, slots.ErrMax) || errors.Is(err, slots.ErrPolicy) { // their texts say what is allowed
-		return invalid("%v", err)
-	}
-	for _, known := range []struct {
-		is   error
-		code codes.Code
-		next string
-	}{
-		{slots.ErrNotHeld, codes.NotFound, "see plan for the machines that hold one"},
-		{slots.ErrNotOnHold, codes.NotFound, "see plan for the holds"},
-		{rpctypes.ErrUserEmpty, codes.InvalidArgument, "log in at /v3/auth/authenticate, and send the token in the header Authorization"},
-		{rpctypes.ErrInvalidAuthToken, codes.Unauthenticated, "log in again"},
-		{rpctypes.ErrAuthOldRevision, codes.InvalidArgument, "log in again"},
-		{rpctypes.ErrUserNotFound, codes.FailedPrecondition, "log in as another user"},
-		{rpctypes.ErrPermissionDenied, codes.PermissionDenied, "the role " + reserved.RoleOperator + " permits reading and writing all keys that start with " + keys + " and " + rolloutKeys},
-		{context.DeadlineExceeded, codes.Unavailable, "check that a majority of the members is running, and try again"},
-	} {
+
+	for _, known := range knownErrors {
 		if storeerr.Is(err, known.is) {
-			return fail(known.code, "%v: %s", err, known.next)
+			return fail(known.code, "%v%s", err, known.advice)
 		}
 	}
 	return fail(storeerr.Status(err).Code(), "%v", err)

@@ -10,10 +10,14 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// The plan or the report of a fleet with 10,000 machines is too large for a browser to load at each change. A request with the field
+// limit or find therefore gets an excerpt: the counts of all machines, the first few that match, and all that need attention.
+// This file has what the excerpts of plans and reports share.
+
 // selection has the fields with which a request asks for an excerpt: a document that does not grow with the fleet.
 type selection struct {
-	Limit int    `json:"limit"`
-	Find  string `json:"find"`
+	Limit int    `json:"limit"` // how many of the matching machines to return
+	Find  string `json:"find"`  // a search for machines; "" matches all
 }
 
 const maxFindBytes = 256
@@ -35,7 +39,8 @@ func (s selection) matches(m machine.Identity) bool {
 	return m.ID == s.Find || strings.Contains(strings.ToLower(cmp.Or(m.Hostname, m.ID)), strings.ToLower(s.Find))
 }
 
-// names reports whether Find is the whole name of a machine. No limit cuts that one off, because no search is narrower.
+// names reports whether Find is the whole name of a machine. Such a machine is returned even beyond the limit, because no narrower
+// search could find it.
 func (s selection) names(m machine.Identity) bool {
 	return strings.EqualFold(cmp.Or(m.Hostname, m.ID), s.Find)
 }

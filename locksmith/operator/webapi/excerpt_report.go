@@ -7,6 +7,9 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
+// This file cuts the report of a rollout down to an excerpt: see excerpt.go. The console draws each stage from its counts and from a
+// sample of its machines, so the limit applies to each stage.
+
 const maxNames = 20 // of a nameList
 
 // reportExcerpt is a report with some of its machines. Its fields replace those of the report that have the same names.
@@ -23,6 +26,7 @@ type reportExcerpt struct {
 	Groups     []groupUsage  `json:"groups,omitempty"`
 }
 
+// target is a machine in an excerpt. One that is Unmatched is there only because it needs attention.
 type target struct {
 	*report.Machine
 	Position  int  `json:"position"` // among the machines of its stage that match
@@ -36,6 +40,7 @@ type stage struct {
 	Counts   map[rollout.State]int `json:"counts"`
 }
 
+// nameList replaces a list of names that can be as long as the fleet.
 type nameList struct {
 	Count int      `json:"count"`
 	First []string `json:"first"`
@@ -55,6 +60,7 @@ func cutNames(all []string) nameList { return nameList{len(all), all[:min(len(al
 
 // cutReport keeps a sample of each stage, the first updates, and the machines that act or need a person.
 func (s selection) cutReport(r *report.Report) *reportExcerpt {
+	// Shorten the lists of names.
 	e := &reportExcerpt{
 		Report: *r, Targets: []target{}, Stages: []*stage{}, Unforeseen: cutNames(r.Unforeseen), Untried: cutNames(r.Untried()),
 	}
@@ -65,6 +71,8 @@ func (s selection) cutReport(r *report.Report) *reportExcerpt {
 	for _, l := range r.LeftOut {
 		e.LeftOut = append(e.LeftOut, leftOut{l.Why, cutNames(l.Machines)})
 	}
+
+	// Count the machines that match, by stage.
 	all := make([]target, len(r.Targets))
 	for i := range r.Targets {
 		m := &r.Targets[i]
@@ -73,15 +81,21 @@ func (s selection) cutReport(r *report.Report) *reportExcerpt {
 			all[i].Position = e.stageOf(m).add(m)
 		}
 	}
+
+	// The list of updates has a limit of its own.
 	updates := updatesOf(all)
 	e.Updates = len(updates)
 	isFirstUpdate := map[*report.Machine]bool{}
 	for _, t := range updates[:min(len(updates), s.Limit)] {
 		isFirstUpdate[t.Machine] = true
 	}
+
+	// Choose the machines, now that the size of each stage is known.
 	for _, t := range all {
 		isSampled := !t.Unmatched && s.samples(t.Position, e.stageOf(t.Machine).Machines)
-		if isSampled || s.names(t.Identity()) || isFirstUpdate[t.Machine] || t.isNotable() {
+		isWithinLimit := isSampled || isFirstUpdate[t.Machine]
+		isAlwaysShown := s.names(t.Identity()) || t.isNotable()
+		if isWithinLimit || isAlwaysShown {
 			e.Targets = append(e.Targets, t)
 		} else if !t.Unmatched {
 			e.More++
@@ -97,7 +111,9 @@ func (s selection) samples(position, total int) bool {
 
 // isNotable reports whether a machine acts, is on hold, or needs a person.
 func (t target) isNotable() bool {
-	return t.IsActive() || t.Held || t.Stuck || t.State == rollout.Failed || t.Update.Result == rollout.UpdateFailed
+	hasFailed := t.State == rollout.Failed || t.Update.Result == rollout.UpdateFailed
+	needsPerson := hasFailed || t.Stuck
+	return t.IsActive() || t.Held || needsPerson
 }
 
 // stageOf returns the stage of a machine, and adds it if it is new.
@@ -112,6 +128,7 @@ func (e *reportExcerpt) stageOf(m *report.Machine) *stage {
 	return s
 }
 
+// add counts a machine, and returns its position in the stage.
 func (s *stage) add(m *report.Machine) (position int) {
 	if m.Stuck {
 		s.Counts["stuck"]++

@@ -8,6 +8,8 @@ import (
 	"strings"
 )
 
+// The console loads an excerpt again after each change, often over a slow link. So excerpts are compressed for clients that accept it.
+
 // gzipped wraps a document that is sent compressed.
 type gzipped struct{ document any }
 
@@ -19,6 +21,7 @@ func (g gzipped) encode() []byte {
 	return packed.Bytes()
 }
 
+// acceptsGzip reports whether the header Accept-Encoding names gzip, with no weight or one above 0.
 func acceptsGzip(r *http.Request) bool {
 	for coding := range strings.SplitSeq(strings.ReplaceAll(r.Header.Get("Accept-Encoding"), " ", ""), ",") {
 		if name, weight, hasWeight := strings.Cut(coding, ";q="); name == "gzip" {

@@ -20,6 +20,9 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
+// This file has the table of routes, and the steps that all of them share. The handler runs inside a member of the store, and a document
+// can describe the whole fleet. So it limits how many documents are made at once, and how much memory waits for slow clients.
+
 const (
 	base = "/locksmith/v1/"          // path prefix of all routes
 	keys = slots.DefaultPrefix + "/" // prefix of all keys about reboots
@@ -47,7 +50,7 @@ type Config struct {
 // Handler serves the routes. It may be used concurrently.
 type Handler struct {
 	Config
-	reading *semaphore.Weighted // limits requests to readers
+	reading *semaphore.Weighted // limits the requests that read the store to maxReaders
 	unsent  *semaphore.Weighted // limits documents to maxUnsentBytes
 }
 
@@ -61,10 +64,13 @@ func New(c Config) *Handler {
 type route struct {
 	methods string // separated by ", "
 	fields  string // that a request may have, separated by spaces
-	handle  func(*request, context.Context) (any, error)
+	handle  handleFunc
 }
 
-// routes maps the path after base to its route. Those without a function take longer than one read.
+// handleFunc carries out a request, and returns the document to answer with.
+type handleFunc func(*request, context.Context) (any, error)
+
+// routes maps the path after base to its route. Those without a function stream or wait: see [Handler.serve].
 var routes = map[string]route{
 	"groups":  {"GET, POST", "", (*request).groups},
 	"plan":    {"GET, POST", "group limit find", (*request).plan},
@@ -85,12 +91,12 @@ var routes = map[string]route{
 
 	"rollout/start":  {"POST", "group machines zones kernel restart update needed reason at expires stuck_after selection dry_run limit", (*request).startRollout},
 	"rollout/list":   {"GET, POST", "group", (*request).listRollouts},
-	"rollout/status": {"GET, POST", "group id limit find", (*request).rolloutStatus},
+	"rollout/status": {"GET, POST", "group id limit find", withRollout((*request).rolloutStatus)},
 	"rollout/wait":   {"GET, POST", "group id", nil},
-	"rollout/pause":  {"POST", "group id reason dry_run", (*request).pauseRollout},
-	"rollout/resume": {"POST", "group id since force dry_run", (*request).resumeRollout},
-	"rollout/cancel": {"POST", "group id reason dry_run", (*request).cancelRollout},
-	"rollout/retry":  {"POST", "group id machines dry_run", (*request).retry},
+	"rollout/pause":  {"POST", "group id reason dry_run", withRollout((*request).pauseRollout)},
+	"rollout/resume": {"POST", "group id since force dry_run", withRollout((*request).resumeRollout)},
+	"rollout/cancel": {"POST", "group id reason dry_run", withRollout((*request).cancelRollout)},
+	"rollout/retry":  {"POST", "group id machines dry_run", withRollout((*request).retry)},
 	"rollout/skip":   {"POST", "group id machines reason dry_run", (*request).skip},
 }
 
@@ -128,6 +134,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Allow", route.methods)
 		return errMethod
 	}
+
 	q, err := parse(r, route.fields)
 	if err != nil {
 		return err
@@ -139,6 +146,8 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	if q.Cluster {
 		q.of = q.in.Fleet
 	}
+
+	// These routes read the store more than once.
 	switch name {
 	case "watch":
 		return h.watch(r.Context(), w, q)
@@ -147,6 +156,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	case "rollout/wait":
 		return h.waitForRollout(w, r, q)
 	}
+
 	return h.respond(r.Context(), w, func(ctx context.Context) (any, error) {
 		if err := h.identify(r, q); err != nil {
 			return nil, err
@@ -172,11 +182,12 @@ func (h *Handler) identify(r *http.Request, q *request) error {
 	return nil
 }
 
-// respond sends the document that answer returns, unless it is nil. At most readers requests make their documents at
-// once. A request without permission to read does not wait for that.
+// respond sends the document that answer returns, unless it is nil. At most maxReaders requests make their documents at once.
 func (h *Handler) respond(ctx context.Context, w http.ResponseWriter, answer func(context.Context) (any, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
+	// Check the permission first, so that a client without it cannot take the place of a reader.
 	if _, err := h.Client.Get(ctx, keys, clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil {
 		return err
 	}
@@ -185,6 +196,7 @@ func (h *Handler) respond(ctx context.Context, w http.ResponseWriter, answer fun
 	}
 	release := sync.OnceFunc(func() { h.reading.Release(1) })
 	defer release()
+
 	document, err := answer(ctx)
 	if err != nil || document == nil {
 		return err
@@ -196,6 +208,7 @@ func (h *Handler) respond(ctx context.Context, w http.ResponseWriter, answer fun
 	} else {
 		text = encode(document)
 	}
+
 	release() // a slow client must not hold up others
 	return h.send(w, text)
 }
@@ -218,7 +231,8 @@ func (h *Handler) send(w http.ResponseWriter, text []byte) error {
 		return errBusy
 	}
 	defer h.unsent.Release(size)
-	// This fails without a connection, as in tests.
+
+	// The deadline frees the memory of a client that does not read. Setting it fails without a connection, as in tests.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(readTimeout + time.Duration(size/readRate)*time.Second))
 	_, err := w.Write(text)
 	return err

@@ -19,6 +19,10 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// This file reads a request. Its fields are the same in the query of a GET and in the JSON body of a POST. A field that the route does
+// not know is an error, because a misspelt one could otherwise widen an action to more machines.
+
+// request has the fields of all routes, and what the handler has found out about the client.
 type request struct {
 	Group   string `json:"group"`
 	Cluster bool   `json:"cluster"`
@@ -37,8 +41,8 @@ type request struct {
 	client   *clientv3.Client
 	by       string       // who makes the request, see identify
 	hasUsers bool         // the store asks its clients who they are
-	in       *slots.Group // Group
-	of       *slots.Scope // Group or, with Cluster, all groups
+	in       *slots.Group // the group that Group names
+	of       *slots.Scope // that group or, with Cluster, all groups
 }
 
 // seenFields say what the client saw when it chose an action. They are those of [operator.Seen].
@@ -57,6 +61,7 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for name := range fields {
 		if !slices.Contains(strings.Fields(allowed), name) {
 			return nil, invalid("%q is no field of this request; it may have: %s", name, allowed)
@@ -65,6 +70,8 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	if fields["group"] != nil && fields["cluster"] != nil {
 		return nil, invalid("give group or cluster, not both")
 	}
+
+	// Decode the fields over the defaults.
 	q := &request{Group: slots.DefaultGroup, Lines: 50, selection: selection{Limit: math.MaxInt}, fields: fields}
 	text, err := json.Marshal(fields)
 	if err == nil {
@@ -76,6 +83,8 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	if err != nil {
 		return nil, invalid("a field cannot be read: %v", err)
 	}
+
+	// Check the values.
 	if q.Group, err = input.Clean(q.Group); err != nil {
 		return nil, invalid("group: %v", err)
 	}
@@ -90,10 +99,12 @@ func parse(r *http.Request, allowed string) (*request, error) {
 
 func (q *request) has(field string) bool { return q.fields[field] != nil }
 
+// fieldsOfBody returns the fields of a POST. An empty body has none.
 func fieldsOfBody(r *http.Request) (fields map[string]json.RawMessage, err error) {
 	if r.URL.RawQuery != "" {
 		return nil, invalid("put the fields into the body: only GET has them in the query")
 	}
+
 	text, err := io.ReadAll(r.Body)
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		return nil, errTooLarge
@@ -101,6 +112,7 @@ func fieldsOfBody(r *http.Request) (fields map[string]json.RawMessage, err error
 	if err != nil {
 		return nil, invalid("the body cannot be read: %v", err)
 	}
+
 	if len(text) == 0 {
 		return nil, nil
 	}
@@ -110,26 +122,29 @@ func fieldsOfBody(r *http.Request) (fields map[string]json.RawMessage, err error
 	return fields, nil
 }
 
-// fieldsOfQuery reads numbers and booleans as such, except in fields that are
-// always text.
+// fieldsOfQuery converts the parameters of a GET to JSON. It reads numbers and booleans as such, except in fields that are always text:
+// a group may be called 1.
 func fieldsOfQuery(r *http.Request) (map[string]json.RawMessage, error) {
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, invalid("the query cannot be read: %v", err)
 	}
+
 	fields := map[string]json.RawMessage{}
 	for name, all := range values {
 		if len(all) > 1 {
 			return nil, invalid("%s is in the query more than once", name)
 		}
 		fields[name] = json.RawMessage(all[0])
-		if name == "group" || name == "machine" || name == "id" || name == "find" || !json.Valid(fields[name]) {
+		isText := slices.Contains([]string{"group", "machine", "id", "find"}, name)
+		if isText || !json.Valid(fields[name]) {
 			fields[name] = encode(all[0])
 		}
 	}
 	return fields, nil
 }
 
+// reports returns the reader of plans and reports for this request.
 func (q *request) reports() *report.Reader {
 	reader := report.NewReader(q.client, slots.DefaultPrefix).KnowingUsers(q.hasUsers)
 	if q.DryRun {
@@ -138,6 +153,7 @@ func (q *request) reports() *report.Reader {
 	return reader
 }
 
+// actions returns the actions of locksmithctl, in the name of the client.
 func (q *request) actions() *operator.Actions {
 	return &operator.Actions{Reports: q.reports(), Group: q.in, By: q.by, Seen: operator.Seen(q.seenFields), IsGroupNamed: q.has("group")}
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// This file has the routes below rollout/. Each does what the command of 'locksmithctl rollout' with the same name does.
+
 // rolloutFields are the fields of requests about rollouts.
 type rolloutFields struct {
 	ID         string   `json:"id"`
@@ -51,8 +53,20 @@ func (q *request) rolloutGroup() string {
 	return ""
 }
 
+// chosen returns the rollout that the fields id and group select.
 func (q *request) chosen(ctx context.Context) (*rollout.Rollout, error) {
 	return q.reports().Store().Choose(ctx, q.rolloutGroup(), q.ID)
+}
+
+// withRollout returns the function of a route that is about one existing rollout.
+func withRollout(handle func(*request, context.Context, *rollout.Rollout) (any, error)) handleFunc {
+	return func(q *request, ctx context.Context) (any, error) {
+		r, err := q.chosen(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return handle(q, ctx, r)
+	}
 }
 
 func (q *request) startRollout(ctx context.Context) (_ any, err error) {
@@ -62,6 +76,7 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 	if q.wantsExcerpt() && !q.DryRun { // nobody must take it for the number of machines that reboot
 		return nil, invalid("limit only shortens the answer of a dry run: choose machines with machines or zones")
 	}
+
 	wanted := rollout.Request{
 		Group: q.Group, Zones: q.Zones, Names: q.Machines, Kernel: q.Kernel, Unit: q.Restart, Update: q.Update, Needed: q.Needed,
 		Reason: q.Reason, By: q.by, Selection: q.Selection,
@@ -74,6 +89,7 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 			return nil, invalid("stuck_after: %.40q is not a duration such as 30m", q.StuckAfter)
 		}
 	}
+
 	started, err := q.actions().StartRollout(ctx, wanted)
 	if err != nil || !q.wantsExcerpt() {
 		return started, err
@@ -83,6 +99,7 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 
 // period reads at and expires. The server does not know the time zone of its client, so a time that depends on it is refused.
 func (q *request) period(now time.Time) (notBefore, expires time.Time, err error) {
+	// Read both fields in two zones. A time that needs no zone is the same in both.
 	var begins, ends [2]time.Time
 	for i, zone := range []*time.Location{time.UTC, time.FixedZone("", 90*60)} {
 		from := now.In(zone)
@@ -98,6 +115,7 @@ func (q *request) period(now time.Time) (notBefore, expires time.Time, err error
 			}
 		}
 	}
+
 	const noZone = "%s: %.60q needs a time zone, such as Europe/Berlin or UTC"
 	switch {
 	case !begins[0].Equal(begins[1]):
@@ -112,11 +130,7 @@ func (q *request) listRollouts(ctx context.Context) (any, error) {
 	return q.reports().List(ctx, q.rolloutGroup())
 }
 
-func (q *request) rolloutStatus(ctx context.Context) (any, error) {
-	r, err := q.chosen(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (q *request) rolloutStatus(ctx context.Context, r *rollout.Rollout) (any, error) {
 	fleet, err := q.in.Snapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -125,40 +139,25 @@ func (q *request) rolloutStatus(ctx context.Context) (any, error) {
 	if err != nil || !q.wantsExcerpt() {
 		return status, err
 	}
+
 	e := q.cutReport(status)
 	e.Groups = usageOf(fleet)
 	return e, nil
 }
 
-func (q *request) pauseRollout(ctx context.Context) (any, error) {
-	r, err := q.chosen(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (q *request) pauseRollout(ctx context.Context, r *rollout.Rollout) (any, error) {
 	return q.actions().PauseRollout(ctx, r.ID, q.Reason)
 }
 
-func (q *request) resumeRollout(ctx context.Context) (any, error) {
-	r, err := q.chosen(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (q *request) resumeRollout(ctx context.Context, r *rollout.Rollout) (any, error) {
 	return q.actions().ResumeRollout(ctx, r.ID, q.Force)
 }
 
-func (q *request) cancelRollout(ctx context.Context) (any, error) {
-	r, err := q.chosen(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (q *request) cancelRollout(ctx context.Context, r *rollout.Rollout) (any, error) {
 	return q.actions().CancelRollout(ctx, r.ID, q.Reason)
 }
 
-func (q *request) retry(ctx context.Context) (any, error) {
-	r, err := q.chosen(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (q *request) retry(ctx context.Context, r *rollout.Rollout) (any, error) {
 	return q.actions().Retry(ctx, r, q.Machines)
 }
 
@@ -173,11 +172,13 @@ func (q *request) skip(ctx context.Context) (any, error) {
 	return q.actions().Skip(ctx, r, q.Machines, q.Reason)
 }
 
-// waitForRollout answers when a rollout has an outcome. It holds no reader between its reads.
+// waitForRollout answers when a rollout has an outcome. That may take days, so it counts against maxReaders only during each read.
 func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *request) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	defer context.AfterFunc(h.Client.Ctx(), cancel)()
+	defer context.AfterFunc(h.Client.Ctx(), cancel)() // the member stops
+
+	// The first read chooses the rollout. No read returns a document, so respond sends nothing.
 	var chosen *rollout.Rollout
 	outcome, err := report.Wait(ctx, func() (last *report.Report, err error) {
 		err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
@@ -193,11 +194,12 @@ func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *requ
 			last, err = q.reports().Read(ctx, chosen)
 			return nil, err
 		})
-		if chosen != nil && errors.Is(err, context.DeadlineExceeded) {
+		if chosen != nil && errors.Is(err, context.DeadlineExceeded) { // the wait outlasts an outage of the store
 			return nil, nil
 		}
 		return last, err
 	})
+
 	if ctx.Err() != nil {
 		return errStops
 	}

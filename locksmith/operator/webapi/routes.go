@@ -10,6 +10,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has the routes that show groups, and those that change their slots and limits. Each checks the fields that it needs, and calls
+// the code that locksmithctl calls.
+
 // Groups are all groups that have keys in the store, by name.
 type Groups struct {
 	Groups   []*slots.State        `json:"groups"`

@@ -9,7 +9,9 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
-// scheduleFields are the fields of hold and set-schedule.
+// This file has the routes that say when machines may reboot: hold and unhold for one machine, and set-schedule for a group.
+
+// scheduleFields are the fields of hold and set-schedule. Those that are nil leave their part of the schedule as it is.
 type scheduleFields struct {
 	For          string    `json:"for"`
 	Windows      *[]string `json:"windows"`
@@ -47,12 +49,14 @@ func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
 	if q.Windows == nil && q.Blackouts == nil && q.PauseBetween == nil {
 		return nil, invalid("give windows, blackouts or pause_between")
 	}
+
 	var pause time.Duration
 	if q.PauseBetween != nil {
 		if pause, err = input.UnambiguousDuration(*q.PauseBetween); err != nil {
 			return nil, invalid("pause_between: %v", err)
 		}
 	}
+
 	changed, err := q.actions().ChangePolicy(ctx, false, func(_ *slots.Policy, s *slots.Schedule) bool {
 		if q.Windows != nil {
 			s.Windows = *q.Windows
@@ -61,7 +65,7 @@ func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
 			s.Blackouts = *q.Blackouts
 		}
 		if q.PauseBetween != nil {
-			s.PauseBetweenSeconds = int64((pause + time.Second - 1) / time.Second)
+			s.PauseBetweenSeconds = int64((pause + time.Second - 1) / time.Second) // rounded up
 		}
 		return true
 	})
