@@ -127,6 +127,7 @@ func (c *clients) newRPC(p *ports) (*api.Server, error) {
 		StrictReconfigCheck: c.cfg.StrictReconfigCheck,
 		MaxLearners:         c.cfg.MaxLearners,
 		ActiveSince:         c.replica.Transport.ActiveSince,
+		StateAtConnect:      c.replica.Transport.StateAtConnect,
 		SlowRequest:         c.cfg.WarningUnaryRequestDuration,
 		Extensive:           c.cfg.Metrics == "extensive",
 		Quota:               c.replica.Quota,

@@ -252,7 +252,7 @@ func TestWrongTokens(t *testing.T) {
 func TestTokenWithoutItsKeyInEtcdLayoutIsStale(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		name := f.ownName()
-		h := f.mustHold(NewMutex(f.session, name, &MutexOptions{BothLayouts: true, EndsWithEtcdKey: true}).Lock(f.Context()))
+		h := f.mustHold(mutexInBothLayouts(f.session, name, "", true).Lock(f.Context()))
 		c := f.claimOf(h.Token(), name)
 		f.checkStanding(c, Current)
 		if _, err := f.client.Delete(f.Context(), name+"/", clientv3.WithPrefix()); err != nil {

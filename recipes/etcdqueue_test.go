@@ -202,9 +202,12 @@ func TestTryLockBetweenPagesLeavesTheHolderAlone(t *testing.T) {
 // an earlier release.
 func TestDeletedEtcdKeyReleasesBothLayouts(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
-		for i, o := range []MutexOptions{{BothLayouts: true, EtcdLayout: true}, {BothLayouts: true, EndsWithEtcdKey: true}} {
-			name := fmt.Sprint(f.ownName(), i)
-			first := f.lock(NewMutex(openSession(f.T, f.client, 60), name, &o))
+		shown, earlier := f.ownName()+"-shown", f.ownName()+"-earlier"
+		for name, mutex := range map[string]*Mutex{
+			shown:   NewMutex(openSession(f.T, f.client, 60), shown, &MutexOptions{BothLayouts: true, EtcdLayout: true}),
+			earlier: mutexInBothLayouts(openSession(f.T, f.client, 60), earlier, "", true),
+		} {
+			first := f.lock(mutex)
 			next := f.lockLater(f.Context(), NewMutex(f.session, name, &MutexOptions{NoEtcdKey: true}))
 			if _, err := f.client.Delete(f.Context(), name+"/", clientv3.WithPrefix()); err != nil {
 				f.Fatal(err)
@@ -478,7 +481,7 @@ func TestResumedHoldInBothLayouts(t *testing.T) {
 		for ends, want := range map[bool]error{true: ErrLost, false: nil} {
 			name := fmt.Sprint(f.ownName(), ends)
 			s := openSession(f.T, f.client, 60)
-			saved := f.lock(NewMutex(s, name, &MutexOptions{BothLayouts: true, EndsWithEtcdKey: ends})).Save()
+			saved := f.lock(mutexInBothLayouts(s, name, "", ends)).Save()
 			s.Detach()
 			resumed, h, err := ResumeHold(f.Context(), f.client, saved, nil)
 			if err != nil {

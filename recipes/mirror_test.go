@@ -57,19 +57,26 @@ func TestLockOutlivesItsMirror(t *testing.T) {
 	})
 }
 
+// mutexInBothLayouts returns a lock that, with endsWithEtcdKey, stores the entry that earlier releases may have left: one that
+// ends when its key in etcd's layout is deleted.
+func mutexInBothLayouts(s *Session, name, attempt string, endsWithEtcdKey bool) *Mutex {
+	m := NewMutex(s, name, &MutexOptions{BothLayouts: true, Attempt: attempt})
+	m.outlivesMirror = !endsWithEtcdKey
+	return m
+}
+
 // An attempt keeps the rule with which it has entered the queue, because other clients go by the stored one.
 func TestContinuedAttemptKeepsItsRuleForTheMirror(t *testing.T) {
 	onEachStore(t, func(f *fixture) {
 		for _, s := range []*Session{f.session, f.borrow(nil)} {
 			for _, ends := range []bool{false, true} {
-				options := MutexOptions{BothLayouts: true, EndsWithEtcdKey: ends, Attempt: keys.NewAttempt()}
-				name := f.ownName() + options.Attempt
-				f.lock(NewMutex(s, name, &options))
-				options.EndsWithEtcdKey = !ends
-				continued := f.lock(NewMutex(s, name, &options))
+				attempt := keys.NewAttempt()
+				name := f.ownName() + attempt
+				f.lock(mutexInBothLayouts(s, name, attempt, ends))
+				continued := f.lock(mutexInBothLayouts(s, name, attempt, !ends))
 				f.deleteData(name)
 				if err := continued.Verify(f.Context()); errors.Is(err, ErrLost) != ends {
-					f.Errorf("begun with EndsWithEtcdKey %t: Verify returned %v", ends, err)
+					f.Errorf("begun with endsWithEtcdKey %t: Verify returned %v", ends, err)
 				}
 			}
 		}

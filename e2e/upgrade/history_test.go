@@ -3,6 +3,7 @@
 package upgrade
 
 import (
+	"context"
 	"errors"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // TestFullStoreHealsAfterTheLastUpgrade fills a store through an undo that the last release serves, and so does not mark.
@@ -58,5 +60,28 @@ func TestFullStoreHealsAfterTheLastUpgrade(t *testing.T) {
 			harness.Upgrade(t, leader)
 			harness.Await(t, "the store stays full", func() bool { return put() == nil })
 		})
+	}
+}
+
+// A member that does not answer may only be slow, and still serve an undo.
+func TestLeaderRemembersASilentMemberOfTheLastRelease(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	leader, followers := harness.SplitLeader(t, c)
+	harness.MustRun(t, harness.Coordctl, "--endpoints", leader.ClientURL, "retention", "1d")
+	old := followers[0]
+	harness.RestartWith(t, old, harness.Released)
+	harness.Put(t, harness.NewClient(t, old.ClientURL), "connected", "")
+	old.Stop()
+
+	client := coordv1.NewRetentionClient(harness.NewClient(t, leader.ClientURL).ActiveConnection())
+	retention := func() *coordv1.RetentionResponse {
+		return harness.Retry(t, func(ctx context.Context) (*coordv1.RetentionResponse, error) {
+			return client.Get(ctx, &coordv1.GetRetentionRequest{})
+		})
+	}
+	harness.Await(t, "the stopped member still answers", func() bool { return len(retention().GetUnanswered()) > 0 })
+	if !retention().GetReach().GetAwaitsUpgrade() {
+		t.Error("the leader would compact early")
 	}
 }

@@ -4,11 +4,11 @@ package upgrade
 
 import (
 	"context"
-	"fmt"
 	"path/filepath"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -30,10 +30,9 @@ type lockUsers struct {
 	session           string
 }
 
-// open opens a session at the upgraded member.
-func (u lockUsers) open() string {
+func (u lockUsers) open(member coordv1.SessionsClient) string {
 	return harness.Retry(u.T, func(ctx context.Context) (*coordv1.OpenSessionResponse, error) {
-		return u.upgraded.Open(ctx, &coordv1.OpenSessionRequest{TtlSeconds: 3600})
+		return member.Open(ctx, &coordv1.OpenSessionRequest{TtlSeconds: 3600})
 	}).GetSession()
 }
 
@@ -84,7 +83,7 @@ func TestLocksBesideTheLastRelease(t *testing.T) {
 	u := lockUsers{T: t, client: harness.NewClient(t, c.Members[0].ClientURL), coordctl: filepath.Dir(harness.Released) + "/coordctl"}
 	u.upgraded = coordv1.NewSessionsClient(u.client.ActiveConnection())
 	u.earlier = coordv1.NewSessionsClient(harness.NewClient(t, c.Members[1].ClientURL).ActiveConnection())
-	u.session = u.open()
+	u.session = u.open(u.upgraded)
 
 	u.checkEarlierClientsWait()
 	u.checkBreaks()
@@ -92,25 +91,27 @@ func TestLocksBesideTheLastRelease(t *testing.T) {
 	u.checkAttemptMoves("forth", u.earlier, u.upgraded)
 	u.checkRecordedRelease()
 	u.checkFeaturesStayOn()
+
+	u.session = u.open(u.earlier)
+	u.checkAttemptMoves("earlier-session", u.earlier, u.upgraded)
+	u.checkCandidacyMoves("vote-back", u.upgraded, u.earlier)
+	u.checkCandidacyMoves("vote-forth", u.earlier, u.upgraded)
 }
 
-// checkFeaturesStayOn checks the features that a member offers only if all members have them.
+// checkFeaturesStayOn checks that the upgraded member withholds nothing beside the last release.
 func (u lockUsers) checkFeaturesStayOn() {
-	round := 0
-	harness.Await(u.T, "a member's locks end with the data below their name", func() bool {
-		round++
-		u.session = u.open()
-		name := fmt.Sprint("mixed-", round)
-		holds := []*coordv1.HeldToken{{Token: u.acquire(u.upgraded, name).GetToken()}}
-		u.deleteData(name)
-		renewed, err := u.upgraded.Renew(harness.Context(u), &coordv1.RenewSessionRequest{Session: u.session, Holds: holds})
-		return err == nil && len(renewed.GetLost()) == 0
+	holds := []*coordv1.HeldToken{{Token: u.acquire(u.upgraded, "mixed-lock").GetToken()}}
+	u.deleteData("mixed-lock")
+	renewed := harness.Retry(u.T, func(ctx context.Context) (*coordv1.RenewSessionResponse, error) {
+		return u.upgraded.Renew(ctx, &coordv1.RenewSessionRequest{Session: u.session, Holds: holds})
 	})
+	if len(renewed.GetLost()) > 0 {
+		u.Error("a member's locks end with the data below their name")
+	}
 
-	harness.Await(u.T, "a member's leaders get no key below their name", func() bool {
-		round++
-		return u.leadsWithEtcdKey(fmt.Sprint("mixed-", round))
-	})
+	if !u.leadsWithEtcdKey("mixed-election") {
+		u.Error("a member's leaders get no key below their name")
+	}
 	if !u.releaseReports("mixed-release") {
 		u.Error("clients must renew before a release")
 	}
@@ -197,4 +198,26 @@ func (u lockUsers) checkAttemptMoves(name string, from, to coordv1.SessionsClien
 	}
 	u.release(to, name)
 	harness.WantKeys(u.T, u.client, name+"/", 0)
+}
+
+// checkCandidacyMoves has a candidate that waits behind a leader of etcd's library, and continues at another member.
+func (u lockUsers) checkCandidacyMoves(name string, from, to coordv1.SessionsClient) {
+	session, err := concurrency.NewSession(u.client, concurrency.WithTTL(3600))
+	testenv.Must(u, err)
+	defer session.Orphan()
+	leader := concurrency.NewElection(session, name)
+	testenv.Must(u, leader.Campaign(harness.Context(u), "etcd"))
+
+	request := &coordv1.AcquireRequest{Session: u.session, Attempt: name, Name: &coordv1.AcquireRequest_Election{Election: name}, KeepPlace: true}
+	leads := func(member coordv1.SessionsClient) bool {
+		return harness.Retry(u.T, func(ctx context.Context) (*coordv1.AcquireResponse, error) {
+			return member.Acquire(ctx, request)
+		}).GetGranted() != nil
+	}
+	if leads(from) || leads(to) {
+		u.Errorf("%s: the election has two leaders", name)
+	}
+
+	testenv.Must(u, leader.Resign(harness.Context(u)))
+	harness.Await(u.T, name+": the only candidate does not lead", func() bool { return leads(to) })
 }

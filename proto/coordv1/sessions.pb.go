@@ -676,8 +676,8 @@ type AcquireResponse struct {
 	// warnings say, for people, where the request disagrees with what is stored: the name is in use as
 	// another kind, or the semaphore has another limit. Each repetition has them again.
 	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// release_reports comes with a grant if all members seem to know held_revision of Release. Without
-	// it, a client that must know whether its hold has lasted calls Renew before Release.
+	// release_reports comes with a grant, and says that Release returns held_revision. Earlier releases may leave it
+	// out. A client that must know whether its hold has lasted then calls Renew before Release.
 	ReleaseReports bool `protobuf:"varint,4,opt,name=release_reports,json=releaseReports,proto3" json:"release_reports,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -602,8 +602,10 @@ type MemberState struct {
 	// active_format is the format that a release must know to open the member's store. Earlier releases leave it 0.
 	ActiveFormat uint32 `protobuf:"varint,23,opt,name=active_format,json=activeFormat,proto3" json:"active_format,omitempty"`
 	// knows_mirrored_locks says that the member can continue and release a lock that outlives its key in etcd's layout.
+	// Release e50cfaa0 refuses members and observers without it.
 	KnowsMirroredLocks bool `protobuf:"varint,40,opt,name=knows_mirrored_locks,json=knowsMirroredLocks,proto3" json:"knows_mirrored_locks,omitempty"`
 	// knows_mirrored_elections says that the member can continue and end a candidacy that also waits for etcd's leader.
+	// Members and observers without it are refused.
 	KnowsMirroredElections bool `protobuf:"varint,41,opt,name=knows_mirrored_elections,json=knowsMirroredElections,proto3" json:"knows_mirrored_elections,omitempty"`
 	// marks_undo says that the member marks the writes of Recovery.Restore in the log, so that the leader keeps their source.
 	MarksUndo bool `protobuf:"varint,42,opt,name=marks_undo,json=marksUndo,proto3" json:"marks_undo,omitempty"`

@@ -108,7 +108,8 @@ var troubles = []struct {
 	{DataFilesGone, func(f *facts) { f.state(2).MissingFiles = []string{"/data/db"} }, "/data/db"},
 	{MembersDisconnected, func(f *facts) { f.state(2).Reaches = map[uint64]bool{3: false} }, "n2 does not reach n3"},
 	{MembersDisconnected, func(f *facts) {
-		f.state(2).KnowsMirroredLocks, f.state(2).Reaches = true, map[uint64]bool{3: false}
+		f.each(func(s *coordv1.MemberState) { s.KnowsMirroredLocks = true })
+		f.state(2).KnowsMirroredElections, f.state(2).Reaches = true, map[uint64]bool{3: false}
 	}, "the release on n3 is too old"},
 	{EndpointRefuses, func(f *facts) {
 		f.failedEndpoints = []attempt[memberView]{{factOf(memberView{}, errRejected), &route{endpoint: "n9"}}}

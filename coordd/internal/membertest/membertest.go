@@ -127,8 +127,9 @@ func defaults(node *raftnode.Node, store *kvcore.Store, log *slog.Logger) rpc.Co
 		ElectionTimeout: time.Second, RequestTimeout: requestTimeout, ProgressInterval: 10 * time.Minute,
 		Connections:         grpcserver.Config{MaxPartialRequests: memoryBytes, MaxUnsent: memoryBytes, MinPingInterval: time.Second},
 		StrictReconfigCheck: true, ActiveSince: noTransport{}.ActiveSince, Defragment: store.Defragment, AddState: func(*coordv1.MemberState) {},
-		LacksRoom: func() bool { return false },
-		Unfit:     func() []string { return nil }, Survey: func(context.Context) []*coordpb.Machine { return nil },
+		StateAtConnect: func(uint64) *coordv1.MemberState { return nil },
+		LacksRoom:      func() bool { return false },
+		Unfit:          func() []string { return nil }, Survey: func(context.Context) []*coordpb.Machine { return nil },
 		Quota: &maintenance.Quota{Member: maintenance.NewMember(node, store, log), Bytes: maintenance.DefaultQuotaBytes},
 	}
 }

@@ -531,7 +531,10 @@ func TestPlainCallsRefuseBadRequests(t *testing.T) {
 			t.Errorf("request %d: %v, want InvalidArgument", i, err)
 		}
 	}
-	p.session = "0000000000000007-0"
+	lease, _, _ := strings.Cut(p.session, "-")
+	p.session = lease + "-0" // has the epoch itself, and not its complement
+	p.refused(codes.Aborted, 1, `"lock": "l"`)
+	p.session = sessionID{lease: 7}.String()
 	p.refused(codes.Aborted, 1, `"lock": "l"`)
 	p.session = "7"
 	p.refused(codes.InvalidArgument, 1, `"lock": "l"`)

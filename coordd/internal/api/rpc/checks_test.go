@@ -30,7 +30,7 @@ import (
 
 // writes returns a request for each method that changes keys, leases, alarms or users. The caller holds a lock and leads.
 func writes(lock, leader *coordv1.Granted) map[string]proto.Message {
-	session := fmt.Sprintf("%016x-0", lock.Session)
+	session := fmt.Sprintf("%016x-%d", lock.Session, ^uint64(0)) // the complement of epoch 0
 	return map[string]proto.Message{
 		pb.KV_Put_FullMethodName:                      &pb.PutRequest{Key: []byte("k")},
 		pb.KV_DeleteRange_FullMethodName:              &pb.DeleteRangeRequest{Key: []byte("k")},

@@ -71,7 +71,7 @@ func startNode(t *testing.T, id uint64, r release) (*raftnode.Node, *Source) {
 		Self: Self{ClusterID: 7, MemberID: id, Store: store, Logger: log}, LeaderTimeout: electionTimeout,
 		Observers: func(string) []*coordv1.Observer {
 			applied, _ := store.Applied()
-			return []*coordv1.Observer{{AppliedIndex: applied, KnowsMirroredLocks: !r.isTooOld}}
+			return []*coordv1.Observer{{AppliedIndex: applied, KnowsMirroredLocks: true, KnowsMirroredElections: !r.isTooOld}}
 		},
 	})
 	node, err := raftnode.Start(raftnode.Config{

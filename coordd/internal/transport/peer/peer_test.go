@@ -164,7 +164,9 @@ type requests struct {
 }
 
 func (r requests) State(context.Context, *coordpb.StateRequest) (*coordv1.MemberState, error) {
-	return &coordv1.MemberState{Status: &pb.StatusResponse{RaftAppliedIndex: r.applied}, KnowsMirroredLocks: !r.isTooOld.Load()}, nil
+	return &coordv1.MemberState{
+		Status: &pb.StatusResponse{RaftAppliedIndex: r.applied}, KnowsMirroredLocks: true, KnowsMirroredElections: !r.isTooOld.Load(),
+	}, nil
 }
 
 func (requests) Members(context.Context, *coordpb.MembersRequest) (*coordpb.MembersResponse, error) {

@@ -17,7 +17,7 @@ type release struct {
 }
 
 func (r release) State(context.Context, *coordpb.StateRequest) (*coordv1.MemberState, error) {
-	return &coordv1.MemberState{KnowsMirroredLocks: !r.isTooOld}, nil
+	return &coordv1.MemberState{KnowsMirroredLocks: true, KnowsMirroredElections: !r.isTooOld}, nil
 }
 
 func TestObserverAndSourceRefuseAnOldRelease(t *testing.T) {
@@ -32,7 +32,7 @@ func TestObserverAndSourceRefuseAnOldRelease(t *testing.T) {
 			if len(f.lost) == 0 {
 				t.Fatalf("%s: the observer is still fed", name)
 			}
-			if err := <-f.lost; !strings.Contains(err.Error(), "upgrade it to 05156552 first") {
+			if err := <-f.lost; !strings.Contains(err.Error(), "upgrade it to e50cfaa0 first") {
 				t.Errorf("%s: the error does not say what to do: %v", name, err)
 			}
 		})

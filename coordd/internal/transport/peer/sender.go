@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/coordd/coordd/proto/coordpb"
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes/retry"
 )
 
@@ -36,7 +37,7 @@ type sender struct {
 
 	known           KnownURLs // where urls come from; guarded by Transport.mu
 	sendingSnapshot atomic.Bool
-	isTooOld        atomic.Bool // see checkRelease; written by connect
+	stateAtConnect  atomic.Pointer[coordv1.MemberState] // see Transport.StateAtConnect; written by connect
 
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -164,13 +165,13 @@ func (s *sender) stream() (opened bool, err error) {
 		return false, stream.RecvMsg(new(coordpb.MessagesEnd))
 	}
 
-	if err := checkRelease(ctx, s.client); err != nil {
-		if errors.Is(err, errTooOld) {
-			s.isTooOld.Store(true)
-		}
+	state, err := checkRelease(ctx, s.client)
+	if state != nil {
+		s.stateAtConnect.Store(state)
+	}
+	if err != nil {
 		return false, err
 	}
-	s.isTooOld.Store(false)
 
 	to := &directWriter{stream: stream, opened: make(chan net.Conn, 1), failed: cancel}
 	if tickets := header.Get(ticketKey); len(tickets) == 1 {

@@ -190,7 +190,7 @@ func (f *upstream) run(ctx context.Context) (err error) {
 	if f.stream, err = f.client.Observe(ctx); err != nil {
 		return err
 	}
-	if err := checkRelease(ctx, f.client); err != nil {
+	if _, err := checkRelease(ctx, f.client); err != nil {
 		return err
 	}
 
