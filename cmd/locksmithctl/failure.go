@@ -47,10 +47,10 @@ func (s *session) explain(doing string, err error) error {
 		hint = advised.Hint
 	case errors.Is(err, slots.ErrFull):
 		text = "semaphore is at 0"
-		if len(refused.Holders) > refused.Max {
-			hint = fmt.Sprintf("The limit is %d, and %d machines hold a slot.", refused.Max, len(refused.Holders))
+		if len(refused.WaitsFor) > refused.Max {
+			hint = fmt.Sprintf("The limit is %d, and %d machines hold a slot.", refused.Max, len(refused.WaitsFor))
 		}
-		if slices.ContainsFunc(refused.Holders, func(r *slots.Record) bool { return r.IsAbsent() || r.Home != "" }) {
+		if slices.ContainsFunc(refused.WaitsFor, func(o *slots.Obstacle) bool { return o.Slot == nil || o.Slot.Home != "" }) {
 			hint = "Restarts, and missing or unhealthy machines, count too: " + line.Printable(refused.Why) // it may end with a command
 		}
 		if refused.InvolvesDefaultLock {

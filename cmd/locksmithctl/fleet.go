@@ -23,7 +23,7 @@ const (
 	fleetExample = "write a line such as this one for each: - {id: a1, zone: a}"
 )
 
-func readFleet(in io.Reader, name, group string) ([]slots.Record, error) {
+func readFleet(in io.Reader, name, group string) ([]slots.Request, error) {
 	if name != "-" {
 		f, err := os.Open(name)
 		if err != nil {
@@ -40,7 +40,7 @@ func readFleet(in io.Reader, name, group string) ([]slots.Record, error) {
 }
 
 // parseFleet reads YAML or JSON. Texts stay as they are written: a rack 1.10 is not 1.1, and a rack no is not false.
-func parseFleet(in io.Reader, group string) ([]slots.Record, error) {
+func parseFleet(in io.Reader, group string) ([]slots.Request, error) {
 	text, err := io.ReadAll(input.Limit(in, input.MaxListBytes))
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func parseFleet(in io.Reader, group string) ([]slots.Record, error) {
 	return machines, err
 }
 
-func decodeFleet(text []byte, group string) (machines []slots.Record, err error) {
+func decodeFleet(text []byte, group string) (machines []slots.Request, err error) {
 	var document yaml.Node
 	if err := yaml.Unmarshal(text, &document); err != nil {
 		return nil, plainYAMLError(err)
@@ -79,7 +79,7 @@ func decodeFleet(text []byte, group string) (machines []slots.Record, err error)
 	return machines, nil
 }
 
-func decodeMachine(n *yaml.Node) (r slots.Record, err error) {
+func decodeMachine(n *yaml.Node) (r slots.Request, err error) {
 	var fields map[string]yaml.Node
 	if err := n.Decode(&fields); err != nil { // it merges the fields of <<
 		return r, plainYAMLError(err)
@@ -96,7 +96,7 @@ func decodeMachine(n *yaml.Node) (r slots.Record, err error) {
 	return r, nil
 }
 
-func setField(r *slots.Record, key string, value *yaml.Node) (err error) {
+func setField(r *slots.Request, key string, value *yaml.Node) (err error) {
 	text := map[string]*string{"id": &r.ID, "hostname": &r.Hostname, "zone": &r.Zone, "member": &r.Member, "group": &r.Group}[key]
 	number := map[string]*int{"stage": &r.Stage, "priority": &r.Priority}[key]
 	if value.Alias != nil {

@@ -71,7 +71,7 @@ The machines that do not respond stay down, unless the policy or a flag has --co
 }
 
 // simulated returns the machines that reboot, and those that do not respond.
-func (r request) simulated(fleetFile string) (rules *slots.Rules, machines, absent []slots.Record, err error) {
+func (r request) simulated(fleetFile string) (rules *slots.Rules, machines []slots.Request, absent []*slots.Obstacle, err error) {
 	if fleetFile != "" {
 		if machines, err = readFleet(r.cmd.InOrStdin(), fleetFile, r.groupName()); err != nil {
 			return nil, nil, nil, &failure{text: "Error reading the fleet: " + err.Error()}
@@ -87,21 +87,21 @@ func (r request) simulated(fleetFile string) (rules *slots.Rules, machines, abse
 		known := map[string]bool{}            // machines that were cloned with their id share a position in the queue
 		for _, a := range snapshot.Groups[r.groupName()].Agents {
 			if !known[a.ID] {
-				known[a.ID], machines = true, append(machines, a.Record())
+				known[a.ID], machines = true, append(machines, a.Request())
 			}
 		}
 		if holders := snapshot.Groups[r.groupName()].Holders; len(holders) > 0 {
 			r.warn("this assumes that all slots are free, but these machines hold one: %s", namesOf(holders))
 		}
 		for _, a := range snapshot.Absent(r.groupName()) {
-			absent = append(absent, a.Record())
+			absent = append(absent, a.Obstacle())
 		}
 		return nil
 	})
 	return rules, machines, absent, err
 }
 
-func namesOf(machines []slots.Record) string {
+func namesOf[M interface{ Name() string }](machines []M) string {
 	const maxNames = 20
 	var names []string
 	for _, m := range machines {

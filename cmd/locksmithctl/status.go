@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -49,7 +48,7 @@ func (s *session) noteObstacles(state *slots.State) {
 	if p := state.Pause; p != nil {
 		s.note("Paused by " + line.Printable(p.By) + ": " + line.Printable(p.Reason))
 	}
-	if closed, ok := errors.AsType[*slots.RefusedError](state.Schedule.Refuses(time.Now())); ok {
+	if closed := state.Schedule.Closed(time.Now()); closed != nil {
 		s.note("Note: " + line.Printable(closed.Why))
 	}
 	if len(state.AlsoDown) > 0 {

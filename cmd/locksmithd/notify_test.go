@@ -62,7 +62,7 @@ func TestTestNotification(t *testing.T) {
 // TestProcessRebootsWhileWebhookHangs: the webhook gets its message, and never answers.
 func TestProcessRebootsWhileWebhookHangs(t *testing.T) {
 	endpoint, group := newGroup(t)
-	slot, err := group.Acquire(t.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByAgent})
+	slot, err := group.Acquire(t.Context(), slots.Request{ID: "m0", TakenBy: slots.TakenByAgent})
 	if err == nil {
 		err = slot.Fail(t.Context(), "the drain cannot be undone", time.Now())
 	}

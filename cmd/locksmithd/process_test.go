@@ -167,7 +167,7 @@ func TestProcessShowsClosedWindow(t *testing.T) {
 
 func TestProcessInQueue(t *testing.T) {
 	endpoint, group := newGroup(t)
-	if _, err := group.Acquire(t.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByAgent}); err != nil {
+	if _, err := group.Acquire(t.Context(), slots.Request{ID: "m0", TakenBy: slots.TakenByAgent}); err != nil {
 		t.Fatal(err)
 	}
 	taken, err := local.TakePorts(1)

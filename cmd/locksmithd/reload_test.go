@@ -189,7 +189,7 @@ func TestInvalidSettings(t *testing.T) {
 
 func TestChangedGroupLosesNoSlot(t *testing.T) {
 	f := follow(t, slowDrain, func(f *following) {
-		if _, err := f.group("db").Acquire(f.Context(), slots.Record{ID: "twin"}); err != nil {
+		if _, err := f.group("db").Acquire(f.Context(), slots.Request{ID: "twin"}); err != nil {
 			f.Fatal(err)
 		}
 	})

@@ -31,7 +31,7 @@ func TestLargeFleet(t *testing.T) {
 	}
 	g.reboot(done, now.Add(-time.Minute), 1, "failed", "the drain has failed")
 	for i := done + 1; i < size; i++ {
-		queued := slots.Record{ID: g.host(i), Hostname: g.host(i), Group: g.name, Stage: 1, Phase: slots.Waiting, Since: now, Reason: "kernel 6.12"}
+		queued := slots.Record{Request: slots.Request{ID: g.host(i), Hostname: g.host(i), Group: g.name, Stage: 1, Since: now, Reason: "kernel 6.12"}, Phase: slots.Waiting}
 		g.put("locksmith/queue/web/01-99/"+g.host(i), queued)
 	}
 	for _, part := range []string{"machines", "missing"} {

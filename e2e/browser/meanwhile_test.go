@@ -164,7 +164,7 @@ func TestMachinesChangeMeanwhile(t *testing.T) {
 	g.flush()
 	group, err := slots.NewGroup(g.store, slots.DefaultPrefix, "web")
 	testenv.Must(t, err)
-	slot, err := group.Acquire(ctx, slots.Record{ID: "web-0", Hostname: "web-0", BootID: "a"})
+	slot, err := group.Acquire(ctx, slots.Request{ID: "web-0", Hostname: "web-0", BootID: "a"})
 	testenv.Must(t, err)
 	enter := func(phases ...slots.Phase) {
 		for _, phase := range phases {

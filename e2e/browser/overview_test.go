@@ -174,7 +174,7 @@ func TestFirstGroup(t *testing.T) {
 
 	busy, err := slots.NewGroup(store, slots.DefaultPrefix, "rebooting")
 	testenv.Must(t, err)
-	_, err = busy.Acquire(harness.Context(t), slots.Record{ID: "busy-1", Since: time.Now()})
+	_, err = busy.Acquire(harness.Context(t), slots.Request{ID: "busy-1", Since: time.Now()})
 	testenv.Must(t, err)
 	opensOn("reboots", "rebooting")
 
@@ -236,7 +236,7 @@ func TestFailedMachine(t *testing.T) {
 	ctx := harness.Context(t)
 	group, err := slots.NewGroup(g.store, slots.DefaultPrefix, g.name)
 	testenv.Must(t, err)
-	slot, err := group.Acquire(ctx, slots.Record{ID: "web-0", Hostname: "web-0", TakenBy: slots.TakenByAgent, Since: time.Now()})
+	slot, err := group.Acquire(ctx, slots.Request{ID: "web-0", Hostname: "web-0", TakenBy: slots.TakenByAgent, Since: time.Now()})
 	testenv.Must(t, err)
 	testenv.Must(t, slot.SetPhase(ctx, slots.Rebooting, "boot-1", ""))
 	testenv.Must(t, slot.Fail(ctx, why, time.Now()))

@@ -88,7 +88,7 @@ func testClusterPause(t *testing.T, member string, store *clientv3.Client) {
 	p.sees("Reboots of mail continue.")
 	group, err := slots.NewGroup(store, slots.DefaultPrefix, "mail")
 	testenv.Must(t, err)
-	_, err = group.Acquire(harness.Context(t), slots.Record{ID: "mail-1"})
+	_, err = group.Acquire(harness.Context(t), slots.Request{ID: "mail-1"})
 	testenv.Must(t, err)
 }
 
@@ -99,12 +99,12 @@ func testTurns(t *testing.T, member string, store *clientv3.Client) {
 	testenv.Must(t, err)
 	lease, err := store.Grant(ctx, 3600)
 	testenv.Must(t, err)
-	earlier, err := group.Acquire(ctx, slots.Record{ID: "db-0", Since: now})
+	earlier, err := group.Acquire(ctx, slots.Request{ID: "db-0", Since: now})
 	testenv.Must(t, err)
 	testenv.Must(t, earlier.ReleaseReturned(ctx, now.Add(10*time.Hour))) // so a reboot takes ten hours
-	_, err = group.Acquire(ctx, slots.Record{ID: "db-1", Since: now})
+	_, err = group.Acquire(ctx, slots.Request{ID: "db-1", Since: now})
 	testenv.Must(t, err)
-	testenv.Must(t, group.Enqueue(ctx, lease.ID, slots.Record{ID: "db-2", Since: now}))
+	testenv.Must(t, group.Enqueue(ctx, lease.ID, slots.Request{ID: "db-2", Since: now}))
 	opens := now.Add(30*time.Hour + 30*time.Minute)
 	testenv.Must(t, group.Report(ctx, lease.ID, slots.Status{ID: "db-3", State: "closed", Wanted: "a new kernel", Blocked: []string{"the window is closed"}, Opens: opens}))
 
@@ -136,7 +136,7 @@ func testForget(t *testing.T, member string, store *clientv3.Client) {
 
 	unit, err := slots.NewGroup(store, slots.DefaultPrefix, "unit-haproxy.service")
 	testenv.Must(t, err)
-	_, err = unit.Acquire(ctx, slots.Record{ID: "lb-2", Home: "lb", Reason: "restart of haproxy.service"})
+	_, err = unit.Acquire(ctx, slots.Request{ID: "lb-2", Home: "lb", Reason: "restart of haproxy.service"})
 	testenv.Must(t, err)
 	p.sees("restarts a service")
 	p.press("Unlock…")

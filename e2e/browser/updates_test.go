@@ -169,7 +169,7 @@ func testUpdate(t *testing.T, member string, store *clientv3.Client) {
 
 	group, err := slots.NewGroup(store, slots.DefaultPrefix, g.name)
 	testenv.Must(t, err)
-	slot, err := group.Acquire(harness.Context(t), slots.Record{ID: "api-3", Hostname: "api-3"})
+	slot, err := group.Acquire(harness.Context(t), slots.Request{ID: "api-3", Hostname: "api-3"})
 	testenv.Must(t, err)
 	testenv.Must(t, slot.SetPhase(harness.Context(t), slots.Updating, "", ""))
 	p.visit("#/reboots/api")

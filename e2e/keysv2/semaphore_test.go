@@ -175,7 +175,7 @@ func TestOldAndNewLocksmiths(t *testing.T) {
 		})
 		running.Go(func() {
 			for n := 0; n < rounds && time.Now().Before(deadline); {
-				slot, err := group.Acquire(t.Context(), slots.Record{ID: fmt.Sprint("new", i)})
+				slot, err := group.Acquire(t.Context(), slots.Request{ID: fmt.Sprint("new", i)})
 				if err != nil {
 					continue
 				}

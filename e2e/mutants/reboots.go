@@ -6,7 +6,7 @@ var agentModel = test{unitTest, "./locksmith/internal/agent", "TestExplore"}
 var reboots = []mutant{
 	mutate("slots/newcomers-unseen", "a grant ignores a slot that was granted meanwhile",
 		test{unitTest, "./locksmith/slots", "TestGrantNeedsCurrentState"},
-		edit{"locksmith/slots/acquire.go", `	t.requireCurrent(v)
+		edit{"locksmith/slots/acquire.go", `	t.requireCurrent(s)
 `, ``}),
 	mutate("slots/old-fence-writes", "the previous owner of a slot changes the new owner's record",
 		test{unitTest, "./locksmith/slots", "TestSlots"},
@@ -16,16 +16,16 @@ var reboots = []mutant{
 		edit{"locksmith/slots/store.go", `t.class == releaseWrite &&`, `false &&`}),
 	mutate("slots/two-members", "two members of the store may reboot at the same time",
 		test{unitTest, "./locksmith/slots", "TestTurn"},
-		edit{"locksmith/slots/member.go", `		case h.Member == want.Member && isHere:`, `		case h.Member != want.Member || isHere:`}),
+		edit{"locksmith/slots/rules.go", `isHere && other.Member == h.want.Member`, `isHere || other.Member != h.want.Member`}),
 	mutate("slots/list-unread", "a machine reboots while its twin has crashed, or before a canary outside the queue",
 		test{unitTest, "./locksmith/slots", "TestList"},
-		edit{"locksmith/slots/decision.go", `	if !matters {`, `	if !matters || d.inTurn {`}),
+		edit{"locksmith/slots/acquire.go", `err := l.addList(t, s); err != nil`, `err := error(nil); err != nil`}),
 	mutate("slots/outage-is-absence", "after an outage of the store, machines that have yet to report are missing",
 		test{unitTest, "./locksmith/slots", "TestList"},
 		edit{"locksmith/slots/monitor.go", `at.Sub(m.answered) > maxSilence`, `false`}),
 	mutate("slots/hold-only-before-grant", "a machine that has its slot reboots although it has just been put on hold",
 		test{unitTest, "./locksmith/internal/agent", "TestBrakes"},
-		edit{"locksmith/slots/slot.go", `return rules.at(time.Now()).forbids(&s.Record)`, `return nil`}),
+		edit{"locksmith/slots/decision.go", `checkHolds, grants | lastMoment}`, `checkHolds, grants}`}),
 	mutate("agent/slot-not-looked-at", "the machine reboots although an operator has just released its slot", agentModel,
 		edit{"locksmith/internal/pipeline/admission/admission.go", `err := slot.Paused(ctx)`, `err := slots.UnlessEnded(slot.Paused(ctx))`}),
 	mutate("agent/pause-not-looked-at", "a machine that has its slot reboots during a pause", agentModel,

@@ -129,7 +129,7 @@ func (g *mixedGroup) holdByRestart() {
 	defer client.Close()
 	unit, err := slots.NewGroup(client, slots.DefaultPrefix, "unit-nginx.service")
 	testenv.Must(g.T, err)
-	slot, err := unit.Acquire(harness.Context(g.T), slots.Record{ID: "new", Home: "default", TakenBy: slots.TakenByRestart})
+	slot, err := unit.Acquire(harness.Context(g.T), slots.Request{ID: "new", Home: "default", TakenBy: slots.TakenByRestart})
 	testenv.Must(g.T, err)
 	g.wantRefusals("a machine restarts a unit")
 	testenv.Must(g.T, slot.Release(harness.Context(g.T)))

@@ -23,7 +23,7 @@ func TestLastReleaseKeepsTheSlotOfAnUpdate(t *testing.T) {
 	defer client.Close()
 	group, err := slots.NewGroup(client, slots.DefaultPrefix, slots.DefaultGroup)
 	testenv.Must(t, err)
-	slot, err := group.Acquire(harness.Context(t), slots.Record{ID: "new", TakenBy: slots.TakenByAgent})
+	slot, err := group.Acquire(harness.Context(t), slots.Request{ID: "new", TakenBy: slots.TakenByAgent})
 	testenv.Must(t, err)
 	testenv.Must(t, slot.SetPhase(harness.Context(t), slots.Updating, "boot", ""))
 	g.run(harness.Locksmithctl, "policy", "--dead-holder", "release-after", "--dead-after", "1s")

@@ -28,7 +28,7 @@ func (m *Machine) Lock(ctx context.Context, name, by string) (*slots.Slot, error
 	if err != nil {
 		return nil, err
 	}
-	want := slots.Record{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + by, Since: time.Now().UTC()}
+	want := slots.Request{ID: id, TakenBy: slots.TakenByOperator, Reason: "taken by " + by, Since: time.Now().UTC()}
 	if m.Force {
 		want.Reason += " with --force"
 	}

@@ -60,7 +60,7 @@ func Find(ctx context.Context, environ []string) *Machine {
 func (m *Machine) HasSettings() bool { return m.Agent.Source != control.FromDefaults }
 
 // identify sets what the machine knows about itself.
-func (m *Machine) identify(r *slots.Record) (err error) {
+func (m *Machine) identify(r *slots.Request) (err error) {
 	own := &m.Agent.Machine
 	r.Hostname, r.Zone, r.Stage = m.hostname(), cmp.Or(r.Zone, own.Zone), own.Stage
 	if r.ID, err = own.ReadID(); err == nil {
@@ -79,7 +79,7 @@ func (m *Machine) hostname() string {
 // alive: the limits of zones and of the store's members depend on it. It also copies the host
 // name and the boot id, by which the agent recognizes its slot. After a soft reboot, the
 // agent's boot id has a suffix.
-func copyAgentStatus(ctx context.Context, g *slots.Group, r *slots.Record) error {
+func copyAgentStatus(ctx context.Context, g *slots.Group, r *slots.Request) error {
 	a, alive, err := g.StatusOf(ctx, r.ID)
 	isClone := r.BootID != "" && a.BootID != "" && !strings.HasPrefix(a.BootID, r.BootID)
 	if alive && err == nil && !isClone {
@@ -94,11 +94,11 @@ func copyAgentStatus(ctx context.Context, g *slots.Group, r *slots.Record) error
 }
 
 // newPipeline returns the pipeline of a request, with the rules that the store has.
-func (m *Machine) newPipeline(way rules.Way, want slots.Record) *pipeline.Pipeline {
+func (m *Machine) newPipeline(way rules.Way, want slots.Request) *pipeline.Pipeline {
 	want.Group = m.Group.Name()
 	m.Group.Continuity().Inherit(m.Agent.GapEnd)
 	return &pipeline.Pipeline{
-		Request:   admission.Request{Record: want, Way: way, Obey: m.Agent.Rules.Obey, IsForced: m.Force},
+		Request:   admission.Request{SlotRequest: want, Way: way, Obey: m.Agent.Rules.Obey, IsForced: m.Force},
 		Admission: admission.Controller{Group: m.Group, Binding: rollout.NewStore(m.Store, m.Prefix).Binding},
 	}
 }
@@ -126,7 +126,7 @@ func (m *Machine) addOwnRules(p *pipeline.Pipeline) (err error) {
 }
 
 func (m *Machine) addQuorum(p *pipeline.Pipeline, guard quorum.Guard) {
-	guard.Store, guard.Prefix, guard.Machine = m.Store, m.Prefix, p.Request.Record
+	guard.Store, guard.Prefix, guard.Machine = m.Store, m.Prefix, p.Request.SlotRequest
 	if p.Request.Treats(rules.Quorum) == rules.Warns {
 		guard.Timeout = admission.WarningTimeout
 	}

@@ -73,7 +73,7 @@ func (m *Machine) Reboot(ctx context.Context, by, note string) (*slots.Slot, err
 		why += ": " + note
 	}
 
-	want := slots.Record{TakenBy: slots.TakenByAgent, Since: time.Now().UTC(), Reason: why, ByCommand: true}
+	want := slots.Request{TakenBy: slots.TakenByAgent, Since: time.Now().UTC(), Reason: why, ByCommand: true}
 	hadSlot, err := m.prepareReboot(ctx, &want)
 	if err != nil {
 		return nil, err
@@ -121,7 +121,7 @@ func (m *Machine) rebootAlone(ctx context.Context, p *pipeline.Pipeline, hadSlot
 }
 
 // prepareReboot completes the record, and checks a slot that the machine has already.
-func (m *Machine) prepareReboot(ctx context.Context, want *slots.Record) (hadSlot bool, err error) {
+func (m *Machine) prepareReboot(ctx context.Context, want *slots.Request) (hadSlot bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, m.Timeout)
 	defer cancel()
 	if err := m.identify(want); err != nil {

@@ -143,7 +143,7 @@ func TestRebootRefused(t *testing.T) {
 	if h := r.holders(); len(h) != 0 {
 		t.Errorf("the machine still holds its slot: %+v", h)
 	}
-	if _, err := r.group.Acquire(t.Context(), slots.Record{ID: r.id, TakenBy: slots.TakenByOperator}); err != nil {
+	if _, err := r.group.Acquire(t.Context(), slots.Request{ID: r.id, TakenBy: slots.TakenByOperator}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = r.run()
@@ -177,7 +177,7 @@ func TestRebootNotAsked(t *testing.T) {
 	_, err = r.run()
 	r.says(err, "backup (pid 0) blocks shutdown: is writing")
 	r.logind.Set(func(s *bustest.State) { s.Inhibitors = nil })
-	if _, err := r.group.Acquire(t.Context(), slots.Record{ID: "other"}); err != nil {
+	if _, err := r.group.Acquire(t.Context(), slots.Request{ID: "other"}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = r.run()
@@ -196,7 +196,7 @@ func TestRebootNotAsked(t *testing.T) {
 // TestRebootOfAClone lets another machine with the same machine ID hold the slot. The reboot must be refused.
 func TestRebootOfAClone(t *testing.T) {
 	r := newRebooting(t)
-	if _, err := r.group.Acquire(t.Context(), slots.Record{ID: r.id, Hostname: "twin", BootID: "twin's", TakenBy: slots.TakenByAgent}); err != nil {
+	if _, err := r.group.Acquire(t.Context(), slots.Request{ID: r.id, Hostname: "twin", BootID: "twin's", TakenBy: slots.TakenByAgent}); err != nil {
 		t.Fatal(err)
 	}
 	lease, err := r.store.Grant(t.Context(), 60)
@@ -219,7 +219,7 @@ func TestRebootOfAClone(t *testing.T) {
 // reboot it again.
 func TestRebootOfUnhealthy(t *testing.T) {
 	r := newRebooting(t)
-	slot, err := r.group.Acquire(t.Context(), slots.Record{ID: r.id, TakenBy: slots.TakenByAgent})
+	slot, err := r.group.Acquire(t.Context(), slots.Request{ID: r.id, TakenBy: slots.TakenByAgent})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -286,7 +286,7 @@ func TestRebootKeepsTheQuorum(t *testing.T) {
 // TestRebootWithASlotObeysTheRules: a slot that the machine has already is no way around them, and stays as it is.
 func TestRebootWithASlotObeysTheRules(t *testing.T) {
 	r := newRebooting(t)
-	slot, err := r.group.Acquire(t.Context(), slots.Record{ID: r.id, TakenBy: slots.TakenByAgent})
+	slot, err := r.group.Acquire(t.Context(), slots.Request{ID: r.id, TakenBy: slots.TakenByAgent})
 	testenv.Must(t, err)
 	testenv.Must(t, r.group.Pause(t.Context(), slots.Pause{By: "ann"}))
 	for phase, want := range map[slots.Phase]string{slots.Held: "paused by ann", slots.Draining: "is draining this machine"} {

@@ -118,10 +118,10 @@ func (m *Machine) TryRestart(ctx context.Context, c *restart.Config) (*slots.Slo
 func (m *Machine) prepareRestart(c *restart.Config) error {
 	c.LockDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), control.DefaultDir) // systemd sets it
 	c.Group, c.Boots, c.OnWarning = m.Group, journal.Boots(m.StateDir), m.warnOf
-	if err := m.identify(&c.Record); err != nil {
+	if err := m.identify(&c.SlotRequest); err != nil {
 		return err
 	}
-	p := m.newPipeline(rules.Restart, c.Record)
+	p := m.newPipeline(rules.Restart, c.SlotRequest)
 	if err := m.addOwnRules(p); err != nil {
 		return err
 	}

@@ -198,7 +198,7 @@ func (s *services) report(status slots.Status, within time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.coordinator != nil {
-		_ = writeCoordinator(s.coordinator, s.strategy, status.State) // if the file system in memory is full, a later call writes the state
+		_ = writeCoordinator(s.coordinator, s.strategy, string(status.State)) // if the file system in memory is full, a later call writes the state
 	}
 }
 

@@ -57,7 +57,7 @@ func (s *supervisor) last() slots.Status {
 }
 
 func describe(s slots.Status) string {
-	text := s.State
+	text := string(s.State)
 	if s.Wanted != "" {
 		text += "; wanted: " + s.Wanted
 	}

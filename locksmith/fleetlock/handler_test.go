@@ -160,7 +160,7 @@ func testUnbalanced(t *testing.T, h *Handler) {
 func testTakenByOthers(t *testing.T, h *Handler) {
 	g := h.group(t, "default")
 	for _, who := range []string{"locksmithctl", "locksmithd", ""} {
-		slot, err := g.Acquire(t.Context(), slots.Record{ID: "a", TakenBy: who})
+		slot, err := g.Acquire(t.Context(), slots.Request{ID: "a", TakenBy: who})
 		if err != nil {
 			t.Fatal(err)
 		}

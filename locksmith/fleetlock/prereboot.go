@@ -35,10 +35,10 @@ func (h *Handler) preReboot(ctx context.Context, w http.ResponseWriter, r *http.
 	}
 
 	p := &pipeline.Pipeline{
-		Request:   admission.Request{Way: rules.FleetLock, Record: slots.Record{ID: id, TakenBy: TakenBy, Since: time.Now().UTC()}},
+		Request:   admission.Request{Way: rules.FleetLock, SlotRequest: slots.Request{ID: id, TakenBy: TakenBy, Since: time.Now().UTC()}},
 		Admission: admission.Controller{Group: g},
 	}
-	guard := quorum.Guard{Store: h.Client, Prefix: h.Prefix, Machine: p.Request.Record, IsRemote: true, Strict: true}
+	guard := quorum.Guard{Store: h.Client, Prefix: h.Prefix, Machine: p.Request.SlotRequest, IsRemote: true, Strict: true}
 	isVoter, err := guard.IsClaimedVoter(ctx)
 	switch {
 	case err != nil:

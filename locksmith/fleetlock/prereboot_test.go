@@ -232,7 +232,7 @@ func TestHoldersAboveTheLimitGoOneAtATime(t *testing.T) {
 func TestHolderWaitsForAMachineThatHasFailedSince(t *testing.T) {
 	runSite(t, "", func(s *site) {
 		s.succeeds("pre-reboot", "a")
-		failed, err := s.group().FailWithoutSlot(s.t.Context(), slots.Record{ID: "x", TakenBy: slots.TakenByAgent}, "no network", time.Now())
+		failed, err := s.group().FailWithoutSlot(s.t.Context(), slots.Record{Request: slots.Request{ID: "x", TakenBy: slots.TakenByAgent}}, "no network", time.Now())
 		testenv.Must(s.t, err)
 		forAQuarterHour(func() { s.findsNoRoom("a") })
 

@@ -91,7 +91,7 @@ func TestVoterRepeatsItsRequest(t *testing.T) {
 		clear(s.states)
 		other, err := slots.NewGroup(s.h.Client, slots.DefaultPrefix, "default")
 		testenv.Must(s.t, err)
-		failed, err := other.FailWithoutSlot(s.t.Context(), slots.Record{ID: "x"}, "it has crashed meanwhile", time.Now())
+		failed, err := other.FailWithoutSlot(s.t.Context(), slots.Record{Request: slots.Request{ID: "x"}}, "it has crashed meanwhile", time.Now())
 		testenv.Must(s.t, err)
 		check(s.t, s.h, request("POST", "/v1/pre-reboot", body("a", "default")), 409, "failed_lock_semaphore_full")
 		testenv.Must(s.t, failed.Release(s.t.Context()))

@@ -107,12 +107,12 @@ func (a response) write(w http.ResponseWriter) {
 // machine does not reboot.
 func withHolders(err error) error {
 	full, ok := errors.AsType[*slots.RefusedError](err)
-	if !ok {
+	if !ok || full.Kind != slots.RefusedFull {
 		return err
 	}
 	var holders []string
-	for _, r := range full.Holders {
-		if r.IsAbsent() { // the error names it
+	for _, r := range full.WaitsFor {
+		if r.Slot == nil { // the error names it
 			continue
 		}
 		holders = append(holders, fmt.Sprintf("%s since %s", r.ID, human.Time(r.Since.UTC())))

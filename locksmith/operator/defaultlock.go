@@ -11,7 +11,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// A machine may have a slot of its own group, a default lock that counts there too, or both: see [slots.Record.IsDefaultLock].
+// A machine may have a slot of its own group, a default lock that counts there too, or both: see [slots.Request.IsDefaultLock].
 // One unlock releases one of them, because they may have different owners.
 
 // slotToUnlock returns the slot that a request means, and the machine's other slot, which may be nil.

@@ -22,15 +22,18 @@ const (
 )
 
 // add notes the machines of a plan. queue is that of the plan's group.
-func (c census) add(p *plan.Plan, queue []slots.Record) {
-	queued := map[string]*slots.Record{}
+func (c census) add(p *plan.Plan, queue []slots.Request) {
+	queued := map[string]*slots.Request{}
 	for i := range queue {
 		queued[queue[i].ID] = &queue[i]
 	}
 
 	for i := range p.Machines {
 		m := &p.Machines[i]
-		record := m.Holder
+		var record *slots.Request
+		if m.Holder != nil {
+			record = &m.Holder.Request
+		}
 		if m.IsGuestOf(p.Group) && record.IsDefaultLock() { // the plan of its own group has it too
 			continue
 		}

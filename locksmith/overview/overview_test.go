@@ -27,7 +27,7 @@ func codesOf(o *Overview) (codes []report.Code) {
 
 func TestMachinesThatNeedAPerson(t *testing.T) {
 	slot := func(since time.Duration, home string) *slots.Record {
-		return &slots.Record{ID: "a", Group: "web", Home: home, Phase: slots.Rebooting, PhaseSince: now.Add(-since)}
+		return &slots.Record{Request: slots.Request{ID: "a", Group: "web", Home: home}, Phase: slots.Rebooting, PhaseSince: now.Add(-since)}
 	}
 	for name, c := range map[string]struct {
 		machine plan.Machine
@@ -63,16 +63,16 @@ func TestMachinesThatNeedAPerson(t *testing.T) {
 func TestMachineThatRestartsCountsOnce(t *testing.T) {
 	const nginx, redis = "unit-nginx.service", "unit-redis.service"
 	restart := func(id, group, home string, phase slots.Phase) slots.Record {
-		return slots.Record{ID: id, Group: group, Home: home, Phase: phase, TakenBy: slots.TakenByRestart, Unit: "x.service", Reason: "restart"}
+		return slots.Record{Request: slots.Request{ID: id, Group: group, Home: home, TakenBy: slots.TakenByRestart, Unit: "x.service", Reason: "restart"}, Phase: phase}
 	}
 	for home, agents := range map[string][]slots.Status{"web": {{ID: "a"}, {ID: "b"}, {ID: "c"}}, "": nil} {
 		fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{
 			"web": {Agents: agents},
 			nginx: {
 				Holders: []slots.Record{restart("a", nginx, home, slots.Rebooting)},
-				Queue:   []slots.Record{restart("b", nginx, home, slots.Waiting), restart("c", nginx, home, slots.Waiting)},
+				Queue:   []slots.Request{restart("b", nginx, home, slots.Waiting).Request, restart("c", nginx, home, slots.Waiting).Request},
 			},
-			redis: {Queue: []slots.Record{restart("a", redis, home, slots.Waiting), restart("b", redis, home, slots.Waiting)}},
+			redis: {Queue: []slots.Request{restart("a", redis, home, slots.Waiting).Request, restart("b", redis, home, slots.Waiting).Request}},
 		}}
 		machines := census{}
 		for group, view := range fleet.Groups {

@@ -191,7 +191,7 @@ func testInhibits(t *testing.T, f *fleet) {
 
 func testStorePauses(t *testing.T, f *fleet) {
 	c, client := f.config("a"), f.server.NewClient(t)
-	other, err := c.Group.Acquire(t.Context(), slots.Record{ID: "b"})
+	other, err := c.Group.Acquire(t.Context(), slots.Request{ID: "b"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,7 @@ func (f *fleet) config(id string) Config {
 		f.t.Fatal(err)
 	}
 	return Config{
-		Request: admission.Request{Way: rules.Restart, Record: slots.Record{ID: id, Hostname: "host-" + id, BootID: "boot", Unit: unit}},
+		Request: admission.Request{Way: rules.Restart, SlotRequest: slots.Request{ID: id, Hostname: "host-" + id, BootID: "boot", Unit: unit}},
 		Group:   g, LockDir: f.t.TempDir(), Report: func(string) {},
 		Wait: time.Hour, StableFor: 10 * time.Second, Deadline: 10 * time.Minute,
 	}
@@ -402,7 +402,7 @@ func testInterruptedTakeOver(t *testing.T, f *fleet) {
 func testKeptWithoutRoom(t *testing.T, f *fleet) {
 	c := f.config("m")
 	isKept(t, Run(t.Context(), c, &fake{restart: func(context.Context) error { return errors.New("bad") }}), "bad")
-	other, err := c.Group.FailWithoutSlot(t.Context(), slots.Record{ID: "other"}, "it has crashed", time.Now())
+	other, err := c.Group.FailWithoutSlot(t.Context(), slots.Record{Request: slots.Request{ID: "other"}}, "it has crashed", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -597,7 +597,7 @@ func testReleaseUnderWay(t *testing.T, f *fleet) {
 
 func testReleaseOthers(t *testing.T, f *fleet) {
 	c := f.config("m")
-	slot, err := c.Group.Acquire(t.Context(), slots.Record{ID: "m", TakenBy: "locksmithctl"})
+	slot, err := c.Group.Acquire(t.Context(), slots.Request{ID: "m", TakenBy: "locksmithctl"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -637,7 +637,7 @@ func testNotFound(t *testing.T, f *fleet) {
 func testByHand(t *testing.T, f *fleet) {
 	c := f.config("m")
 	c.Wait = time.Minute
-	slot, err := c.Group.Acquire(t.Context(), slots.Record{ID: "m", TakenBy: "locksmithctl"})
+	slot, err := c.Group.Acquire(t.Context(), slots.Request{ID: "m", TakenBy: "locksmithctl"})
 	if err != nil {
 		t.Fatal(err)
 	}

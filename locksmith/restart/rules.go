@@ -40,7 +40,7 @@ func (s *Site) AddRules(ctx context.Context, c *Config) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	guard := &quorum.Guard{
-		Store: s.Store, Prefix: s.Prefix, Machine: c.Record, Setting: s.StoreMember, Stops: c.Member, Unit: c.Unit, Strict: s.Quorum,
+		Store: s.Store, Prefix: s.Prefix, Machine: c.SlotRequest, Setting: s.StoreMember, Stops: c.Member, Unit: c.Unit, Strict: s.Quorum,
 	}
 	if c.Member, err = guard.Member(ctx); err != nil {
 		return err

@@ -282,9 +282,9 @@ func (c *Config) poll(ctx context.Context, t *turn, w *slots.Waiter, reported *s
 	return false, nil
 }
 
-// Want returns the record for the slot.
-func (c *Config) Want() slots.Record {
-	want := c.Record
+// Want returns the request for the slot.
+func (c *Config) Want() slots.Request {
+	want := c.SlotRequest
 	want.TakenBy, want.Reason, want.Since = slots.TakenByRestart, "restart of "+c.Unit, cmp.Or(c.Since, time.Now().UTC())
 	want.PassesCanaries = c.Treats(rules.Canaries) != rules.Obeys
 	return want
@@ -309,12 +309,16 @@ func (c *Config) foreign(r slots.Record) string {
 // whyNot tells operators why a group has no slot.
 func whyNot(g *slots.Group, refused *slots.RefusedError) reason.Reason {
 	why := refused.Reason()
+	if refused.Kind != slots.RefusedFull {
+		return why
+	}
+
 	var holders []string
-	for _, r := range refused.Holders {
-		if r.Group != g.Name() || r.Fence == 0 { // it is down for another reason
+	for _, o := range refused.WaitsFor {
+		if o.Slot == nil || o.Group != g.Name() { // it is down for another reason
 			return why
 		}
-		holders = append(holders, describe(*r))
+		holders = append(holders, describe(*o.Slot))
 	}
 	slices.Sort(holders)
 	why.Detail = cmp.Or(strings.Join(holders, "; "), why.Detail)

@@ -51,7 +51,7 @@ const headStart = 15 * time.Second
 
 // Binding returns a reason for each rollout that binds a machine, the longest wait first. It is linearizable. A user who may not
 // read rollouts gets none: agents of earlier releases did not need that permission.
-func (s *Store) Binding(ctx context.Context, self slots.Record, now time.Time) (reason.List, error) {
+func (s *Store) Binding(ctx context.Context, self slots.Request, now time.Time) (reason.List, error) {
 	l, err := s.list(ctx, s.records(self.Group))
 	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, nil

@@ -15,7 +15,7 @@ var afterExpiry = noon.Add(MaxLifetime)
 
 func (s *site) bound(t Target, at time.Time, want ...reason.Code) {
 	s.Helper()
-	got, err := s.Binding(s.Context(), slots.Record{ID: t.ID, Group: "web", Hostname: t.Hostname, BootID: t.BootID}, at)
+	got, err := s.Binding(s.Context(), slots.Request{ID: t.ID, Group: "web", Hostname: t.Hostname, BootID: t.BootID}, at)
 	if err != nil || !slices.EqualFunc(got, want, func(r reason.Reason, c reason.Code) bool { return r.Code == c }) {
 		s.Errorf("after %v, %s is bound by %q, %v; want %q", at.Sub(noon), t.Name(), got, err, want)
 	}

@@ -181,7 +181,10 @@ func listed(fleet *slots.Snapshot, group string) (all []Target) {
 	for _, a := range fleet.Absent(group) {
 		counts.Set(a.Identity(), true)
 	}
-	for _, r := range slices.Concat(fleet.Holders(), g.Queue) {
+	for _, r := range fleet.Holders() {
+		counts.Set(r.Identity(), true)
+	}
+	for _, r := range g.Queue {
 		counts.Set(r.Identity(), true)
 	}
 	for _, m := range g.Machines {

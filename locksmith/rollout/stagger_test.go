@@ -58,7 +58,9 @@ func TestWhoJoinsFirst(t *testing.T) {
 		"nothing":    {func(*slots.GroupView, *slots.Status) {}, 5 * time.Second},
 		"a canary":   {func(_ *slots.GroupView, m *slots.Status) { m.Stage = 0 }, 0},
 		"a priority": {func(_ *slots.GroupView, m *slots.Status) { m.Priority = 2 }, 0},
-		"a slot":     {func(g *slots.GroupView, m *slots.Status) { g.Holders = append(g.Holders, m.Record()) }, 0},
+		"a slot": {func(g *slots.GroupView, m *slots.Status) {
+			g.Holders = append(g.Holders, slots.Record{Request: m.Request()})
+		}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := inMemory(t, 150)

@@ -2,7 +2,6 @@ package slots
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -36,10 +35,11 @@ func (m *monitor) calls(s *Snapshot) (due []monitorWrite) {
 	for name, view := range s.Groups {
 		c := m.callers[name]
 		if c == nil {
-			c = &caller{group: groupOf(m.fleet.client, m.fleet.prefix, name), lastCall: now}
-			c.group.skew.correctReturns(view, now) // so the present holders count from now, whatever this machine's clock says
+			c = &caller{group: m.fleet.sibling(name), lastCall: now}
+			c.group.skew.noteReturns(view, now) // so the present holders count from now, whatever this machine's clock says
 		}
-		callers[name], view.Standing.Returned = c, c.group.skew.correct(view, now)
+		callers[name] = c
+		c.group.skew.correct(view, now)
 	}
 	m.callers, m.hasQueue = callers, false
 	for name, c := range callers {
@@ -52,34 +52,42 @@ func (m *monitor) calls(s *Snapshot) (due []monitorWrite) {
 
 // review returns the writes for a queue that is not empty.
 func (c *caller) review(s *Snapshot, now time.Time) (due []monitorWrite) {
-	view, turns := s.Groups[c.group.group], s.Turns(c.group.group, now)
-	calledAt := map[int64]time.Time{}
+	view, calledAt := s.Groups[c.group.group], map[int64]time.Time{}
+
+	// The monitor's clock may be wrong. So if nobody was called for a while, it calls one machine that only waits for a time.
 	isQuiet := len(view.Queue) > shortQueue && now.Sub(c.lastCall) >= farPoll
-	for i := range view.Queue {
-		r := &view.Queue[i]
-		leftOver, refused := turns.Next(r)
-		if isQuiet && dependsOnClock(refused) && turns.Refuses(r) == nil { // the monitor's clock may be wrong
-			isQuiet, refused = false, nil
+	for _, turn := range s.Decide(c.group.group, now) {
+		if turn.Verdict != nil {
+			if !isQuiet || slices.ContainsFunc(turn.Verdict, holdsByAnyClock) {
+				continue
+			}
+			isQuiet = false
 		}
-		if leftOver || refused != nil {
-			continue
-		}
-		calledAt[r.Fence] = c.calledAt[r.Fence]
-		if now.Sub(calledAt[r.Fence]) >= recallInterval {
-			due, calledAt[r.Fence], c.lastCall = append(due, c.call(*r)), now, now
+
+		position := turn.Request.Position
+		calledAt[position] = c.calledAt[position]
+		if now.Sub(calledAt[position]) >= recallInterval {
+			due = append(due, c.call(*turn.Request))
+			calledAt[position], c.lastCall = now, now
 		}
 	}
 	c.calledAt = calledAt
+
 	if slices.ContainsFunc(view.Holders, func(r Record) bool { return view.looksDead(r, now) }) {
 		due = append(due, c.releaseDead(now))
 	}
 	return due
 }
 
-// dependsOnClock reports whether a machine with another time may judge a refusal differently.
-func dependsOnClock(refused error) bool {
-	e, ok := errors.AsType[*RefusedError](refused)
-	return ok && (e.Kind == RefusedClosed || e.Kind == RefusedTooSoon || e.Kind == RefusedStage && e.kernel == "")
+// holdsByAnyClock reports whether a machine with another time would be refused too. A hold lasts too long to be worth a call.
+func holdsByAnyClock(refused *RefusedError) bool {
+	switch refused.Kind {
+	case RefusedClosed: // the monitor may also lack the time zone
+		return false
+	case RefusedOnHold:
+		return true
+	}
+	return refused.Until.IsZero()
 }
 
 // looksDead reports whether the dead-holder policy would release a slot.
@@ -89,10 +97,10 @@ func (v *GroupView) looksDead(r Record, now time.Time) bool {
 }
 
 // call wakes a machine, if it still has its position.
-func (c *caller) call(r Record) monitorWrite {
+func (c *caller) call(r Request) monitorWrite {
 	return func(ctx context.Context) error {
 		t, key := c.group.begin(ctx, "call "+r.Name()), c.group.queueKey(r)
-		t.require(clientv3.Compare(clientv3.CreateRevision(key), "=", r.Fence))
+		t.require(clientv3.Compare(clientv3.CreateRevision(key), "=", r.Position))
 		_, err := t.commit([]clientv3.Op{clientv3.OpPut(key, "", clientv3.WithIgnoreValue(), clientv3.WithIgnoreLease())})
 		return err
 	}

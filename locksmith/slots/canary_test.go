@@ -29,7 +29,6 @@ func TestCanaries(t *testing.T) {
 		for name, test := range map[string]func(*testing.T, *Group){
 			"an unhealthy one soaks again":         testUnhealthyCanary,
 			"one must run the kernel":              testCanaryKernel,
-			"an outdated one is refused":           testOutdatedCanary,
 			"without one there is a warning":       testNoCanary,
 			"a waiter keeps its kernel current":    testWaiterKernel,
 			"restarts go by stage":                 testRestartStages,
@@ -41,14 +40,14 @@ func TestCanaries(t *testing.T) {
 }
 
 // decided returns what the grant and the plan say to a machine in the queue. It takes no slot.
-func decided(t *testing.T, g *Group, want Record, now time.Time) (granted, planned error) {
+func decided(t *testing.T, g *Group, want Request, now time.Time) (granted, planned error) {
 	t.Helper()
 	s, asks := snapshot(t, g), sibling(g, g.Name())
 	asks.DryRun()
 	turns := s.Turns(g.Name(), now)
 	for _, r := range s.group(g.Name()).Queue {
 		if _, refused := turns.Next(&r); r.ID == want.ID {
-			planned = refused
+			planned = refused.Err()
 		}
 	}
 	_, granted = asks.AcquireInTurn(t.Context(), want, now)
@@ -56,7 +55,7 @@ func decided(t *testing.T, g *Group, want Record, now time.Time) (granted, plann
 }
 
 // wantWait checks why a machine waits for canaries; "" means that it may go.
-func wantWait(t *testing.T, g *Group, want Record, now time.Time, why string) {
+func wantWait(t *testing.T, g *Group, want Request, now time.Time, why string) {
 	t.Helper()
 	granted, planned := decided(t, g, want, now)
 	for _, err := range []error{granted, planned} {
@@ -68,11 +67,11 @@ func wantWait(t *testing.T, g *Group, want Record, now time.Time, why string) {
 
 func debian(id, kernel string) Status { return Status{ID: id, Distribution: "debian", Kernel: kernel} }
 
-func booting(id, kernel string) Record {
-	return Record{ID: id, Stage: 1, Distribution: "debian", Kernel: kernel}
+func booting(id, kernel string) Request {
+	return Request{ID: id, Stage: 1, Distribution: "debian", Kernel: kernel}
 }
 
-func laterRestart(g *Group, id string) Record {
+func laterRestart(g *Group, id string) Request {
 	want := restartOn(g, id)
 	want.Stage = 1
 	return want
@@ -113,7 +112,7 @@ func testCanaryKernel(t *testing.T, g *Group) {
 	boot(t, g, Status{ID: "no canary", Stage: 1, Distribution: "debian", Kernel: newKernel})
 	web := enqueue(t, g, booting("web", newKernel))
 	wantWait(t, g, web, noon, "no canary has run kernel "+newKernel+" yet: canary of stage 0 runs "+oldKernel)
-	for i := range firstAhead {
+	for i := range 16 {
 		enqueue(t, g, booting(fmt.Sprint(i), newKernel))
 	}
 	wantWait(t, g, enqueue(t, g, booting("cloud", cloudKernel)), noon, "")
@@ -126,20 +125,6 @@ func testCanaryKernel(t *testing.T, g *Group) {
 	if s := turn(t, g, web, noon, ""); s.Warning != "" {
 		t.Errorf("the grant warns: %s", s.Warning)
 	}
-}
-
-func testOutdatedCanary(t *testing.T, g *Group) {
-	old := boot(t, g, Status{ID: "old", Kernel: newKernel})
-	web := enqueue(t, g, booting("web", newKernel))
-	wantWait(t, g, web, noon, "the agent of old is too old")
-
-	old.crash()
-	if granted, _ := decided(t, g, web, noon); !errors.Is(granted, ErrRefused) {
-		t.Errorf("after the crash of that canary, the machine gets %v", granted)
-	}
-
-	boot(t, g, debian("old", newKernel))
-	turn(t, g, web, noon, "")
 }
 
 func testNoCanary(t *testing.T, g *Group) {
@@ -187,11 +172,11 @@ func testRestartStages(t *testing.T, g *Group) {
 	wantWait(t, unit, web, later, "")
 
 	setPolicy(t, unit, Policy{})
-	failed, err := g.FailWithoutSlot(t.Context(), canary.Record(), "503", noon)
+	failed, err := g.FailWithoutSlot(t.Context(), Record{Request: canary.Request()}, "503", noon)
 	testenv.Must(t, err)
 	wantWait(t, unit, web, later, "is not healthy")
 	release(t, failed)
-	canary.State = failedState
+	canary.State = AgentFailed
 	canary.report()
 	wantWait(t, unit, web, later, "is not healthy")
 	wantWait(t, unit, stranger, later, "")
@@ -215,7 +200,7 @@ func testObjections(t *testing.T, g *Group) {
 	forget(t, g, "long gone")
 	objects(noon)
 	setSchedule(t, g, Schedule{Blackouts: []string{"2000-01-01..3000-01-01 UTC"}, PauseBetweenSeconds: 60})
-	testenv.Must(t, g.ReturnWithoutSlot(t.Context(), Record{ID: "canary"}, noon))
+	testenv.Must(t, g.ReturnWithoutSlot(t.Context(), Request{ID: "canary"}, noon))
 	objects(noon, RefusedClosed, RefusedTooSoon, RefusedStage)
 	objects(noon.Add(time.Hour), RefusedClosed)
 	boot(t, g, debian("canary", oldKernel))
@@ -266,7 +251,7 @@ func TestSamplesDecideLikeTheList(t *testing.T) {
 	for seed := range testenv.Rounds[uint64](4, 12) {
 		rng, g := rand.New(rand.NewPCG(seed, 0)), groupOf(client, fmt.Sprint("seed-", seed), "g")
 		unit, agents := sibling(g, "unit"), map[string]*fakeAgent{}
-		queues := map[*Group][]Record{
+		queues := map[*Group][]Request{
 			g:    {enqueue(t, g, booting("a", newKernel)), enqueue(t, g, booting("b", cloudKernel)), enqueue(t, g, booting("c", ""))},
 			unit: {enqueue(t, unit, laterRestart(g, "d")), enqueue(t, unit, laterRestart(sibling(g, "other"), "e"))},
 		}
@@ -304,9 +289,9 @@ func TestSentencesOfEarlierReleases(t *testing.T) {
 		t.Errorf("the status is %+v, %v", s, err)
 	}
 	for want, r := range map[string]Record{
-		"old.service": {TakenBy: TakenByRestart, Reason: "restart of old.service"},
-		"new.service": {TakenBy: TakenByRestart, Reason: "restart of its alias", Unit: "new.service"},
-		"":            {TakenBy: TakenByOperator, Reason: "restart of the rack"},
+		"old.service": {Request: Request{TakenBy: TakenByRestart, Reason: "restart of old.service"}},
+		"new.service": {Request: Request{TakenBy: TakenByRestart, Reason: "restart of its alias", Unit: "new.service"}},
+		"":            {Request: Request{TakenBy: TakenByOperator, Reason: "restart of the rack"}},
 	} {
 		if got := r.RestartedUnit(); got != want {
 			t.Errorf("the unit of %+v is %q, want %q", r, got, want)

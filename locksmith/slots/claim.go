@@ -45,7 +45,7 @@ type MemberClaim struct {
 }
 
 // IsOf reports whether the claim names the machine of a record. The record may have the ID that Zincati derives from the claimed one.
-func (c *MemberClaim) IsOf(r *Record) bool {
+func (c *MemberClaim) IsOf(r *Request) bool {
 	if c.Machine == "" {
 		return false
 	}
@@ -156,15 +156,16 @@ func (s *Snapshot) addClaim(path string, kv *mvccpb.KeyValue) *DamagedError {
 // applyClaims names the members of holders and waiters that did not know theirs: the claim came later, or an earlier release
 // wrote the record.
 func (s *Snapshot) applyClaims(g *GroupView) {
-	for _, records := range [][]Record{g.Holders, g.Queue} {
-		for i := range records {
-			s.nameMember(&records[i])
-		}
+	for i := range g.Holders {
+		s.nameMember(&g.Holders[i].Request)
+	}
+	for i := range g.Queue {
+		s.nameMember(&g.Queue[i])
 	}
 }
 
 // nameMember sets r.Member from the claims, unless it is set. A restart knows by itself whether its unit runs the member.
-func (s *Snapshot) nameMember(r *Record) {
+func (s *Snapshot) nameMember(r *Request) {
 	for _, c := range s.claims {
 		if c.IsOf(r) && !c.IsLearner && !r.isRestart() {
 			r.Member = cmp.Or(r.Member, c.Member)

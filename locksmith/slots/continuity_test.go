@@ -31,12 +31,12 @@ func TestNoGrantRightAfterAnOutage(t *testing.T) {
 			}
 			server.Pause()
 			time.AfterFunc(c.outage, server.Resume)
-			if _, err := g.Acquire(t.Context(), Record{ID: "a"}); errors.Is(err, ErrRefused) != c.isRefused {
+			if _, err := g.Acquire(t.Context(), Request{ID: "a"}); errors.Is(err, ErrRefused) != c.isRefused {
 				t.Errorf("%s: Acquire returns %v", name, err)
 			}
 			if c.isRefused {
 				time.Sleep(afterGap)
-				_, err := g.Acquire(t.Context(), Record{ID: "a"})
+				_, err := g.Acquire(t.Context(), Request{ID: "a"})
 				testenv.Must(t, err)
 			}
 		})
@@ -48,7 +48,7 @@ func TestNewClientInheritsAGap(t *testing.T) {
 		g := newGroup(t, coordtest.Start(t).NewClient(t).Client, "web")
 		boot(t, g, Status{ID: "a"})
 		g.Continuity().Inherit(time.Now().Add(-time.Second))
-		if _, err := g.Acquire(t.Context(), Record{ID: "a"}); !errors.Is(err, ErrRefused) {
+		if _, err := g.Acquire(t.Context(), Request{ID: "a"}); !errors.Is(err, ErrRefused) {
 			t.Errorf("Acquire returns %v, want a refusal", err)
 		}
 	})

@@ -12,7 +12,7 @@ func TestRemoveDamaged(t *testing.T) {
 	if _, err := g.client.Put(t.Context(), g.holderKey("a"), "no json"); err != nil {
 		t.Fatal(err)
 	}
-	_, acquireErr := g.Acquire(t.Context(), Record{ID: "b"})
+	_, acquireErr := g.Acquire(t.Context(), Request{ID: "b"})
 	if acquireErr == nil || errors.Is(acquireErr, ErrRefused) {
 		t.Fatalf("Acquire returned %v, want an error other than ErrRefused", acquireErr)
 	}
@@ -72,7 +72,7 @@ func TestDamagedStops(t *testing.T) {
 				t.Fatal(err)
 			}
 			put(t, g, g.prefix+"/"+test.key, test.value)
-			_, err = g.Acquire(t.Context(), Record{ID: "a"})
+			_, err = g.Acquire(t.Context(), Request{ID: "a"})
 			if d, ok := errors.AsType[*DamagedError](err); !ok || d.Key != g.prefix+"/"+test.key || errors.Is(err, ErrRefused) {
 				t.Errorf("Acquire returned %v, want a DamagedError of %s", err, test.key)
 			}
@@ -87,10 +87,10 @@ func TestDamagedStops(t *testing.T) {
 // no grants.
 func TestDamagedEntries(t *testing.T) {
 	g := newGroupAlone(t, newClient(t, coorddtest.Start(t)))
-	want := Record{ID: "a", Stage: 1}
-	put(t, g, g.queueKey(Record{ID: "x"}), "no json")
-	put(t, g, g.queueKey(Record{ID: "y"}), "{}")
-	put(t, g, g.queueKey(Record{ID: "z", Stage: 1}), "7")
+	want := Request{ID: "a", Stage: 1}
+	put(t, g, g.queueKey(Request{ID: "x"}), "no json")
+	put(t, g, g.queueKey(Request{ID: "y"}), "{}")
+	put(t, g, g.queueKey(Request{ID: "z", Stage: 1}), "7")
 	put(t, g, g.agentKey("x"), "no json")
 	enqueue(t, g, want)
 	if _, err := g.AcquireInTurn(t.Context(), want, noon); err != nil {
@@ -105,7 +105,7 @@ func TestSnapshotOfDamage(t *testing.T) {
 	fleet := g.Fleet
 	acquire(t, g, "a")
 	put(t, g, g.agentKey("x"), "no json")
-	put(t, g, g.queueKey(Record{ID: "x"}), "no json")
+	put(t, g, g.queueKey(Request{ID: "x"}), "no json")
 	put(t, g, g.prefix+"/slots/groups/other/policy", `{"per_rack":1}`)
 	put(t, g, g.prefix+"/agents/%zz/x", "{}")
 	s, err := fleet.Snapshot(t.Context())

@@ -17,12 +17,12 @@ import (
 // machine ID. The record does not name that group: each reader finds it in the list, which outlasts the machine's agent.
 
 // IsDefaultLock reports whether r is a slot of [DefaultGroup] that a lock command has taken, ours or that of CoreOS.
-func (r *Record) IsDefaultLock() bool {
+func (r *Request) IsDefaultLock() bool {
 	return r.Group == DefaultGroup && !r.isRestart() && (r.TakenBy == TakenByOperator || r.TakenBy == takenByV2)
 }
 
 // IsOfGroup reports whether the machine of a record of [Snapshot.Down] belongs to a group. Its slot may be of another one.
-func (r *Record) IsOfGroup(group string) bool {
+func (r *Request) IsOfGroup(group string) bool {
 	if r.listing != nil {
 		return slices.Contains(r.listing.groups, group)
 	}
@@ -36,7 +36,7 @@ type listing struct {
 }
 
 // otherGroups returns the groups in which a default lock counts besides that of its slot.
-func (r *Record) otherGroups() []string {
+func (r *Request) otherGroups() []string {
 	if r.listing == nil {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (r *Record) otherGroups() []string {
 }
 
 // attachListings completes the default locks among some records from the entries that s has.
-func (s *Snapshot) attachListings(records []Record) {
+func (s *Snapshot) attachListings(records []*Request) {
 	byID := map[string][]Machine{}
 	for i := range records {
 		if records[i].IsDefaultLock() {
@@ -74,7 +74,7 @@ func (s *Snapshot) attachListings(records []Record) {
 
 // attachListing completes a default lock from the entries with its machine ID. The host name only chooses among clones, so the
 // lock still counts after its machine was renamed.
-func (r *Record) attachListing(entries []Machine) {
+func (r *Request) attachListing(entries []Machine) {
 	isClone := func(m Machine) bool { return !MayBeSameHost(m.Hostname, r.Hostname) }
 	if named := slices.DeleteFunc(slices.Clone(entries), isClone); len(named) > 0 {
 		entries = named
@@ -100,32 +100,12 @@ func (l *listing) identity(id string) machine.Identity {
 	return machine.Identity{ID: id, Hostname: l.hostname}
 }
 
-// refusesLocked keeps the agent of a locked machine from rebooting it, as a lock in its own group does. Otherwise the locked
-// machine would be the only one of a full group that may go down. Commands do not queue, so the holder of the lock can use them.
-func refusesLocked(slots []*Record, want *Record) error {
-	if want.isRestart() {
-		return nil
-	}
-	for _, h := range slots {
-		if h.listing != nil && h.isSameMachine(want) {
-			return refuse(RefusedBusy, "this machine is locked in group %s; %s", h.Group, h.HowToRelease())
-		}
-	}
-	return nil
-}
-
-// involvesDefaultLock reports whether a default lock of another group's machine is among some records.
-func involvesDefaultLock(records []*Record) bool {
-	return slices.ContainsFunc(records, func(r *Record) bool { return r.listing != nil })
-}
-
-// locateLocks adds to v the entries of the machines that hold a default lock or ask for one, and the terms of the groups of the
-// latter. Without such a machine it sends no request. As with the rest of the list, a grant compares none of these reads.
-func (d *decision) locateLocks(t *operation, v *Snapshot) error {
-	t = d.group.begin(t.ctx, t.what)
-	asking := append([]Record{d.want}, d.joining...)
+// locateLocks adds to s the entries of the machines that hold a default lock or ask for one, and the terms of the groups of the
+// latter. Without such a machine it sends no request.
+func (l *loader) locateLocks(t *operation, s *Snapshot) error {
+	t = l.uncompared(t)
 	var ids []string
-	for _, r := range slices.Concat(v.Holders(), asking) {
+	for _, r := range slices.Concat(requestsOf(s.Holders()), l.asking) {
 		if r.IsDefaultLock() {
 			ids = append(ids, r.ID)
 		}
@@ -135,12 +115,13 @@ func (d *decision) locateLocks(t *operation, v *Snapshot) error {
 	}
 
 	// Most requests depend only on the locks of their own group's machines.
-	found, err := t.readEntries([]string{d.group.group}, ids)
+	found, err := t.readEntries([]string{l.group.group}, ids)
 	if err != nil {
 		return err
 	}
-	asksForLock := slices.ContainsFunc(asking, func(r Record) bool { return r.IsDefaultLock() })
-	if len(found) > 0 || asksForLock || d.want.isRestart() || v.Policy != (Policy{}) {
+	countsElsewhere := func(r Request) bool { return r.IsDefaultLock() || r.isRestart() }
+	involvesOtherGroups := slices.ContainsFunc(l.asking, countsElsewhere) || s.Policy != (Policy{})
+	if len(found) > 0 || involvesOtherGroups {
 		all, err := t.readEntriesOfAllGroups(ids)
 		if err == nil {
 			found = all
@@ -148,15 +129,18 @@ func (d *decision) locateLocks(t *operation, v *Snapshot) error {
 			return err
 		}
 	}
-	v.lockedMachines = append([]Machine{}, found...)
+	s.lockedMachines = append([]Machine{}, found...)
 
-	v.attachListings(asking)
-	d.want, d.joining = asking[0], asking[1:]
-	return t.readOtherTerms(v, asking)
+	var asking []*Request
+	for i := range l.asking {
+		asking = append(asking, &l.asking[i])
+	}
+	s.attachListings(asking)
+	return t.readOtherTerms(s, l.asking)
 }
 
-// readOtherTerms adds to v the terms of the other groups in which some default locks count.
-func (t *operation) readOtherTerms(v *Snapshot, locks []Record) error {
+// readOtherTerms adds to s the terms of the other groups in which some default locks count.
+func (t *operation) readOtherTerms(s *Snapshot, locks []Request) error {
 	groups := map[string]bool{}
 	for i := range locks {
 		for _, name := range locks[i].otherGroups() {
@@ -165,16 +149,16 @@ func (t *operation) readOtherTerms(v *Snapshot, locks []Record) error {
 	}
 
 	// The index of a semaphore must not depend on these groups: its clients have read it without them.
-	index := v.modified
+	index := s.modified
 	for name := range groups {
-		if err := t.readInto(v, groupOf(t.client, t.prefix, name).gets()...); err != nil {
+		if err := t.readInto(s, t.sibling(name).gets()...); err != nil {
 			return err
 		}
-		if damage := v.Stops(name); damage != nil {
+		if damage := s.Stops(name); damage != nil {
 			return t.wrap(damage)
 		}
 	}
-	v.modified = index
+	s.modified = index
 	return nil
 }
 

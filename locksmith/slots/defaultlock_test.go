@@ -35,7 +35,7 @@ func throughEachDoor(t *testing.T, test func(*testing.T, *databases)) {
 				if door == takenByV2 {
 					return oldLock(t.Context(), v2, id)
 				}
-				_, err := shared.Acquire(t.Context(), Record{ID: id, TakenBy: TakenByOperator})
+				_, err := shared.Acquire(t.Context(), Request{ID: id, TakenBy: TakenByOperator})
 				return err
 			}
 			f.unlock = func(id string) error { return oldUnlock(t.Context(), v2, id) }
@@ -47,12 +47,12 @@ func throughEachDoor(t *testing.T, test func(*testing.T, *databases)) {
 // putDefaultLock takes a default lock as an earlier release does, which asks only the default group.
 func putDefaultLock(t *testing.T, shared *Group, id, hostname string) {
 	t.Helper()
-	r := Record{ID: id, Group: DefaultGroup, Hostname: hostname, TakenBy: TakenByOperator, Phase: Held}
+	r := Record{Request: Request{ID: id, Group: DefaultGroup, Hostname: hostname, TakenBy: TakenByOperator}, Phase: Held}
 	put(t, shared, shared.holderKey(id), encodeJSON(r))
 }
 
 // wantWaitForLock checks that the grant and the plan both name the default lock of machine a.
-func wantWaitForLock(t *testing.T, g *Group, queued Record) {
+func wantWaitForLock(t *testing.T, g *Group, queued Request) {
 	t.Helper()
 	granted, planned := decided(t, g, queued, noon)
 	for _, err := range []error{granted, planned} {
@@ -79,7 +79,7 @@ func TestDefaultLockCountsInTheMachinesGroup(t *testing.T) {
 		wantWaitForLock(t, f.db, queued)
 		wantRefusal(t, sibling(f.db, "unit"), restartOn(f.db, f.b.ID), RefusedFull, "by a (locked in group default)")
 		wantAvailable(t, f.db, 0)
-		release(t, grant(t, sibling(f.db, "web"), Record{ID: "w"}))
+		release(t, grant(t, sibling(f.db, "web"), Request{ID: "w"}))
 
 		// The list knows the machine while it is down, whether or not missing machines count.
 		f.a.crash()
@@ -122,14 +122,14 @@ func TestDefaultLockCountsOnce(t *testing.T) {
 		testenv.Must(t, f.lock(f.a.ID))
 		wantRoomForOne := func() {
 			t.Helper()
-			wantRefusal(t, web, Record{ID: "w", Zone: "west"}, RefusedZone, "1 other zones")
-			release(t, grant(t, web, Record{ID: "w", Zone: "east"}))
+			wantRefusal(t, web, Request{ID: "w", Zone: "west"}, RefusedZone, "1 other zones")
+			release(t, grant(t, web, Request{ID: "w", Zone: "east"}))
 		}
 		wantRoomForOne()
 
 		// The machine's own agent waits for the unlock, but a command may reboot the machine.
 		turn(t, f.db, f.a.queue(), noon, RefusedBusy)
-		own := grant(t, f.db, Record{ID: f.a.ID, Hostname: "a", Zone: "east", TakenBy: TakenByAgent})
+		own := grant(t, f.db, Request{ID: f.a.ID, Hostname: "a", Zone: "east", TakenBy: TakenByAgent})
 		testenv.Must(t, own.CheckLimits(t.Context(), health.MayServe))
 		wantRoomForOne()
 
@@ -210,7 +210,7 @@ func TestDefaultLockIsCheap(t *testing.T) {
 	}
 
 	read.Store(0)
-	grant(t, sibling(db, DefaultGroup), Record{ID: all[0].ID, TakenBy: TakenByOperator})
+	grant(t, sibling(db, DefaultGroup), Request{ID: all[0].ID, TakenBy: TakenByOperator})
 	all[0].crash()
 	turn(t, db, all[1].queue(), noon, "")
 	if n := read.Load(); n > size/2 {

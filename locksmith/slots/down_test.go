@@ -14,7 +14,7 @@ import (
 )
 
 // wantRefusal checks that a machine gets no slot outside the queue.
-func wantRefusal(t *testing.T, g *Group, want Record, kind Refusal, why string) {
+func wantRefusal(t *testing.T, g *Group, want Request, kind Refusal, why string) {
 	t.Helper()
 	_, err := g.Acquire(t.Context(), want)
 	if refused, ok := errors.AsType[*RefusedError](err); !ok || refused.Kind != kind || !strings.Contains(refused.Why, why) {
@@ -22,39 +22,39 @@ func wantRefusal(t *testing.T, g *Group, want Record, kind Refusal, why string) 
 	}
 }
 
-func grant(t *testing.T, g *Group, want Record) *Slot {
+func grant(t *testing.T, g *Group, want Request) *Slot {
 	t.Helper()
 	s, err := g.Acquire(t.Context(), want)
 	testenv.Must(t, err)
 	return s
 }
 
-func restartOn(g *Group, id string) Record {
-	return Record{ID: id, Hostname: id, Home: g.Name(), TakenBy: TakenByRestart, Reason: "restart of nginx"}
+func restartOn(g *Group, id string) Request {
+	return Request{ID: id, Hostname: id, Home: g.Name(), TakenBy: TakenByRestart, Reason: "restart of nginx"}
 }
 
 func testCountMissing(t *testing.T, g *Group) {
 	boot(t, g, Status{ID: "a"}).crash()
 	twin := boot(t, g, Status{ID: "twin"})
 	turn(t, g, twin.queue(), noon, RefusedFull) // without any policy
-	wantRefusal(t, g, Record{ID: "of FleetLock"}, RefusedFull, "by a (silent)")
+	wantRefusal(t, g, Request{ID: "of FleetLock"}, RefusedFull, "by a (silent)")
 	wantRefusal(t, sibling(g, "unit"), restartOn(g, "twin"), RefusedFull, "by a (silent)")
-	release(t, grant(t, g, Record{ID: "a"})) // it does not stand in its own way
+	release(t, grant(t, g, Request{ID: "a"})) // it does not stand in its own way
 	boot(t, g, Status{ID: "a"})
-	release(t, grant(t, g, Record{ID: "of FleetLock"}))
+	release(t, grant(t, g, Request{ID: "of FleetLock"}))
 	turn(t, g, twin.queue(), noon, "") // that client is silent now
 
 	setPolicy(t, g, Policy{Max: at(2)})
 	twin.crash() // with its slot, so it counts once
-	grant(t, g, Record{ID: "a"})
+	grant(t, g, Request{ID: "a"})
 }
 
 func testLimitsCountMissing(t *testing.T, g *Group) {
 	other := sibling(g, "other")
 	boot(t, g, Status{ID: "a", Zone: "east", Member: "m1"}).crash()
 	setPolicy(t, g, Policy{Max: at(9), PerZone: 1})
-	wantRefusal(t, g, Record{ID: "b", Zone: "east"}, RefusedZone, "a (silent)")
-	wantRefusal(t, other, Record{ID: "b", Member: "m2"}, RefusedMember, "is silent; if a is gone for good, was reinstalled or no longer runs an agent, run: locksmithctl --group "+g.Name()+" forget a")
+	wantRefusal(t, g, Request{ID: "b", Zone: "east"}, RefusedZone, "a (silent)")
+	wantRefusal(t, other, Request{ID: "b", Member: "m2"}, RefusedMember, "is silent; if a is gone for good, was reinstalled or no longer runs an agent, run: locksmithctl --group "+g.Name()+" forget a")
 
 	first, second := boot(t, g, Status{ID: "first", Zone: "east"}).queue(), boot(t, g, Status{ID: "second", Zone: "west"}).queue()
 	setPolicy(t, g, Policy{Max: at(2), PerZone: 1})
@@ -63,18 +63,18 @@ func testLimitsCountMissing(t *testing.T, g *Group) {
 
 	boot(t, g, Status{ID: "c", Zone: "west"}).crash()
 	setPolicy(t, g, Policy{Max: at(9), Zones: 1})
-	wantRefusal(t, g, Record{ID: "b", Zone: "east"}, RefusedZone, "1 other zones")
-	wantRefusal(t, g, Record{ID: "b", Zone: "east"}, RefusedZone, " forget c") // a is in its own zone
+	wantRefusal(t, g, Request{ID: "b", Zone: "east"}, RefusedZone, "1 other zones")
+	wantRefusal(t, g, Request{ID: "b", Zone: "east"}, RefusedZone, " forget c") // a is in its own zone
 
 	_, _, err := g.Fleet.ChangePolicy(t.Context(), func(p *Policy) { p.Max = at(2) })
 	testenv.Must(t, err)
-	wantRefusal(t, other, Record{ID: "b"}, RefusedCluster, "a (silent), c (silent)")
+	wantRefusal(t, other, Request{ID: "b"}, RefusedCluster, "a (silent), c (silent)")
 }
 
 func testRestartCounts(t *testing.T, g *Group) {
 	unit := sibling(g, "unit")
 	boot(t, g, Status{ID: "a"})
-	reboot := grant(t, g, Record{ID: "b", Hostname: "b"})
+	reboot := grant(t, g, Request{ID: "b", Hostname: "b"})
 	wantRefusal(t, unit, restartOn(g, "a"), RefusedFull, "in group g/1, every slot is taken: by b")
 
 	// A restart that its group holds back does not hold back those of other groups.
@@ -83,7 +83,7 @@ func testRestartCounts(t *testing.T, g *Group) {
 
 	release(t, reboot)
 	restart := turn(t, unit, restartOn(g, "a"), noon, "")
-	wantRefusal(t, g, Record{ID: "b"}, RefusedFull, "by a (restart of nginx)")
+	wantRefusal(t, g, Request{ID: "b"}, RefusedFull, "by a (restart of nginx)")
 	release(t, grant(t, sibling(g, "another unit"), restartOn(g, "a")))
 
 	testenv.Must(t, restart.Paused(t.Context()))
@@ -98,15 +98,15 @@ func testRestartCounts(t *testing.T, g *Group) {
 	ofEarlierRelease := restartOn(g, "a")
 	ofEarlierRelease.Home = ""
 	grant(t, unit, ofEarlierRelease)
-	wantRefusal(t, g, Record{ID: "b"}, RefusedFull, "by a (restart of nginx)")
+	wantRefusal(t, g, Request{ID: "b"}, RefusedFull, "by a (restart of nginx)")
 }
 
 func testRestartExcludes(t *testing.T, g *Group) {
-	unit, a := sibling(g, "unit"), Record{ID: "a", Hostname: "a", TakenBy: TakenByAgent}
+	unit, a := sibling(g, "unit"), Request{ID: "a", Hostname: "a", TakenBy: TakenByAgent}
 	setPolicy(t, g, Policy{Max: at(9)})
 	restart := grant(t, unit, restartOn(g, "a"))
 	wantRefusal(t, g, a, RefusedBusy, "is not over")
-	release(t, grant(t, g, Record{ID: "a", Hostname: "a clone"}))
+	release(t, grant(t, g, Request{ID: "a", Hostname: "a clone"}))
 	testenv.Must(t, restart.Fail(t.Context(), "it crashed", noon))
 	wantRefusal(t, g, a, RefusedBusy, "it crashed")
 	release(t, restart)
@@ -168,16 +168,16 @@ func testLimitZeroStops(t *testing.T, g *Group) {
 
 func testFailWithoutSlot(t *testing.T, g *Group) {
 	other := acquire(t, g, "other")
-	slot, err := g.FailWithoutSlot(t.Context(), Record{ID: "a"}, "no network", noon)
+	slot, err := g.FailWithoutSlot(t.Context(), Record{Request: Request{ID: "a"}}, "no network", noon)
 	testenv.Must(t, err)
-	if again, err := g.FailWithoutSlot(t.Context(), Record{ID: "a"}, "no network", noon); err != nil || again.Fence() != slot.Fence() {
+	if again, err := g.FailWithoutSlot(t.Context(), Record{Request: Request{ID: "a"}}, "no network", noon); err != nil || again.Fence() != slot.Fence() {
 		t.Errorf("a second call returned %+v, %v, want the same slot", again, err)
 	}
 	if terms, err := g.Terms(t.Context()); err != nil || terms.Standing.Failures != 1 {
 		t.Errorf("the standing is %+v, %v, want one failure", terms.Standing, err)
 	}
 	release(t, other)
-	wantRefusal(t, g, Record{ID: "b"}, RefusedFull, "by a")
+	wantRefusal(t, g, Request{ID: "b"}, RefusedFull, "by a")
 	release(t, slot)
 }
 
@@ -199,10 +199,10 @@ func testCanaryOutsideQueue(t *testing.T, g *Group) {
 	waits("does not respond; if canary is gone for good, was reinstalled or no longer runs an agent, run: locksmithctl --group " + g.Name() + " forget canary")
 	canary = boot(t, g, Status{ID: "canary", Undecided: true})
 	waits("comes before")
-	canary.Undecided, canary.State = false, verifyingState
+	canary.Undecided, canary.State = false, AgentVerifying
 	canary.report()
 	waits("comes before")
-	canary.State = failedState // and unlocked
+	canary.State = AgentFailed // and unlocked
 	canary.report()
 	waits("comes before")
 	canary.crash()
@@ -256,7 +256,7 @@ func testStagesAfterOutage(t *testing.T, g *Group) {
 	defer w.Detach()
 	testenv.Must(t, w.Report(t.Context(), Status{ID: "web", Stage: 1}))
 	w.Session.Detach() // as in an outage, during which the soak time passes
-	want, back := Record{ID: "web", Stage: 1, Since: noon}, noon.Add(time.Hour)
+	want, back := Request{ID: "web", Stage: 1, Since: noon}, noon.Add(time.Hour)
 	if _, err := w.Acquire(t.Context(), want, back); !errors.Is(err, ErrRefused) {
 		t.Fatalf("right after an outage Acquire returned %v, want a refusal", err)
 	}
@@ -286,7 +286,7 @@ func TestGrantNeedsCurrentCount(t *testing.T) {
 	t.Parallel()
 	endpoint := coorddtest.Start(t)
 	for name, change := range map[string]func(*testing.T, *Group){
-		"its machine reboots": func(t *testing.T, g *Group) { grant(t, g, Record{ID: "a"}) },
+		"its machine reboots": func(t *testing.T, g *Group) { grant(t, g, Request{ID: "a"}) },
 		"its group is paused": func(t *testing.T, g *Group) { testenv.Must(t, g.Pause(t.Context(), Pause{})) },
 		"missing machines of another group count": func(t *testing.T, g *Group) {
 			setPolicy(t, sibling(g, "other"), Policy{CountMissing: true})

@@ -58,7 +58,7 @@ func TestWithoutSpace(t *testing.T) {
 			ctx, client := t.Context(), newClient(t, coorddtest.Start(t))
 			g, held := rebooting(t, client, "good", "bad", "stays", "v2")
 			fill(t, client)
-			if _, err := g.Acquire(ctx, Record{ID: "next"}); !coordv1.LacksSpace(err) {
+			if _, err := g.Acquire(ctx, Request{ID: "next"}); !coordv1.LacksSpace(err) {
 				t.Errorf("a grant: %v, want a refusal for space", err)
 			}
 			_, _, grantErr := Semaphores{client}.Swap(ctx, "", 0, `{"max": 5, "holders": ["good", "bad", "stays", "v2", "next"]}`)
@@ -94,7 +94,7 @@ func TestWithoutSpace(t *testing.T) {
 			_, _, policyErr := g.Fleet.ChangePolicy(ctx, func(p *Policy) { p.Max = new(0) })
 			err := errors.Join(swapErr, policyErr,
 				held["good"].SetPhase(ctx, Back, "boot-2", ""), held["good"].SetPhase(ctx, Verifying, "boot-2", ""), held["good"].ReleaseReturned(ctx, noon),
-				held["bad"].Fail(ctx, "no network", noon), held["bad"].Unlock(ctx, "ann", "", noon), g.ReturnWithoutSlot(ctx, Record{ID: "bad"}, noon),
+				held["bad"].Fail(ctx, "no network", noon), held["bad"].Unlock(ctx, "ann", "", noon), g.ReturnWithoutSlot(ctx, Request{ID: "bad"}, noon),
 				held["stays"].Release(ctx), g.Pause(ctx, Pause{By: "ann", Since: noon}))
 			if err != nil {
 				t.Fatal(err)
@@ -119,7 +119,7 @@ func TestFullEtcd(t *testing.T) {
 	ctx, client := t.Context(), newClient(t, startEtcd(t))
 	g, held := rebooting(t, client, "good", "bad")
 	raiseNoSpace(t, client)
-	if _, err := g.Acquire(ctx, Record{ID: "next"}); !coordv1.LacksSpace(err) {
+	if _, err := g.Acquire(ctx, Request{ID: "next"}); !coordv1.LacksSpace(err) {
 		t.Errorf("a grant: %v, want a refusal for space", err)
 	}
 	if err := g.Pause(ctx, Pause{Since: noon}); !coordv1.LacksSpace(err) {

@@ -7,7 +7,7 @@ import (
 )
 
 // Identity returns the machine of the record. The group of a restart's machine is its Home.
-func (r *Record) Identity() machine.Identity {
+func (r *Request) Identity() machine.Identity {
 	if r.listing != nil {
 		return r.listing.identity(r.ID)
 	}
@@ -32,11 +32,9 @@ func (m *Machine) Identity() machine.Identity {
 	return machine.Identity{ID: m.ID, Group: m.Group, Hostname: m.Hostname, BootID: m.BootID}
 }
 
-func (r *Record) isSameMachine(other *Record) bool { return r.Identity().Is(other.Identity()) }
-
 // IsOf reports whether the record is of the machine that has this host name or has had one of
 // these boot ids, and not of a clone with the same machine id. Unlike for [machine.Identity.Is], an empty name is a name.
-func (r *Record) IsOf(hostname string, boots ...string) bool {
+func (r *Request) IsOf(hostname string, boots ...string) bool {
 	return machine.Identity{Boots: boots}.HasBooted(r.BootID) || machine.SameHost(r.Hostname, hostname)
 }
 
@@ -48,11 +46,11 @@ func MayBeSameHost(a, b string) bool {
 	return machine.Identity{Hostname: a}.Is(machine.Identity{Hostname: b})
 }
 
-// mayShareHost is isSameMachine that trusts a host name more than a group, which a command may have been given wrongly.
-func (r *Record) mayShareHost(other *Record) bool {
+// mayShareHost is [machine.Identity.Is] that trusts a host name more than a group, which a command may have been given wrongly.
+func (r *Request) mayShareHost(other machine.Identity) bool {
 	i := r.Identity()
 	if r.Hostname != "" && other.Hostname != "" {
 		i.Group = ""
 	}
-	return i.Is(other.Identity())
+	return i.Is(other)
 }

@@ -45,7 +45,7 @@ func beforeRange(f func()) grpc.DialOption {
 // transaction. The transaction must not succeed then.
 func TestGrantNeedsCurrentState(t *testing.T) {
 	endpoint := coorddtest.Start(t)
-	want := Record{ID: "a", Zone: "z"}
+	want := Request{ID: "a", Zone: "z"}
 	for name, test := range map[string]struct {
 		change func(g *Group, fleet *Scope) error
 		want   error
@@ -58,7 +58,7 @@ func TestGrantNeedsCurrentState(t *testing.T) {
 			_, _, err := f.ChangePolicy(t.Context(), func(p *Policy) { p.Max = at(0) })
 			return err
 		}, ErrRefused},
-		"slot taken":              {func(g *Group, _ *Scope) error { _, err := g.Acquire(t.Context(), Record{ID: "b"}); return err }, ErrFull},
+		"slot taken":              {func(g *Group, _ *Scope) error { _, err := g.Acquire(t.Context(), Request{ID: "b"}); return err }, ErrFull},
 		"place in the queue lost": {func(g *Group, _ *Scope) error { return g.Leave(t.Context(), want) }, ErrNotQueued},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -89,14 +89,14 @@ func TestDeadHolderComesBack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			quiet := newGroupAlone(t, newClient(t, endpoint))
 			setPolicy(t, quiet, Policy{DeadHolder: ReleaseIfAbsent, DeadAfterSeconds: 60})
-			late, err := quiet.Acquire(t.Context(), Record{ID: "late", TakenBy: TakenByAgent})
+			late, err := quiet.Acquire(t.Context(), Request{ID: "late", TakenBy: TakenByAgent})
 			if err != nil {
 				t.Fatal(err)
 			}
 			if err := late.SetPhase(t.Context(), Rebooting, "boot-1", ""); err != nil {
 				t.Fatal(err)
 			}
-			next := enqueue(t, quiet, Record{ID: "next"})
+			next := enqueue(t, quiet, Request{ID: "next"})
 			lossy := newGroupAlone(t, newClient(t, endpoint, beforeCommit(func() {
 				if err := sign(quiet, late); err != nil {
 					t.Error(err)
@@ -120,7 +120,7 @@ func TestDeadHolderComesBack(t *testing.T) {
 func TestDryRun(t *testing.T) {
 	g := newGroupAlone(t, newClient(t, coorddtest.Start(t)))
 	setPolicy(t, g, Policy{DeadHolder: ReleaseAfter, DeadAfterSeconds: 60})
-	dead, next := acquire(t, g, "dead"), enqueue(t, g, Record{ID: "next"})
+	dead, next := acquire(t, g, "dead"), enqueue(t, g, Request{ID: "next"})
 	before, err := g.State(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func TestRetryAfterLostAnswer(t *testing.T) {
 				if _, err := g.SetMax(t.Context(), 9); err != nil {
 					return err
 				}
-				_, err := g.Acquire(t.Context(), Record{ID: "x"})
+				_, err := g.Acquire(t.Context(), Request{ID: "x"})
 				return err
 			},
 		},
@@ -206,11 +206,11 @@ func TestRetryAfterLostAnswer(t *testing.T) {
 func TestReleaseLeavesQueue(t *testing.T) {
 	g := newGroupAlone(t, newClient(t, coorddtest.Start(t)))
 	for _, by := range []string{TakenByAgent, TakenByOperator} {
-		s, err := g.Acquire(t.Context(), Record{ID: by, TakenBy: by})
+		s, err := g.Acquire(t.Context(), Request{ID: by, TakenBy: by})
 		if err != nil {
 			t.Fatal(err)
 		}
-		enqueue(t, g, Record{ID: by, TakenBy: TakenByAgent})
+		enqueue(t, g, Request{ID: by, TakenBy: TakenByAgent})
 		release(t, s)
 	}
 	s, err := g.State(t.Context())
@@ -268,7 +268,7 @@ func TestWatchWakesForRoom(t *testing.T) {
 // useSlots takes one slot after another through all phases, and then raises the limit to 9.
 func useSlots(t *testing.T, g *Group, rounds int) {
 	for range rounds {
-		s, err := g.Acquire(t.Context(), Record{ID: "a"})
+		s, err := g.Acquire(t.Context(), Request{ID: "a"})
 		for _, phase := range []Phase{Draining, Rebooting, Back, Verifying} {
 			if err == nil {
 				err = s.SetPhase(t.Context(), phase, string(phase), "")

@@ -13,6 +13,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
 // Machine is an entry in the list of a group's machines. It has no lease, so it outlasts a crash of its machine. Only
@@ -62,20 +64,10 @@ func (m *Machine) Changed() time.Time {
 	return m.Rebooted
 }
 
-func (m *Machine) record() Record {
-	return Record{ID: m.ID, Group: m.Group, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Priority: m.Priority, Member: m.Member}
-}
-
 // path returns the end of the machine's keys.
 func (m *Machine) path() string {
 	return url.QueryEscape(m.Group) + "/" + url.QueryEscape(m.ID) + "/" + url.QueryEscape(strings.ToLower(m.Hostname))
 }
-
-// Values of Status.State after a reboot.
-const (
-	verifyingState = "verifying" // the machine is not known to be healthy yet
-	failedState    = "failed"    // it was not healthy in time
-)
 
 // after returns the entry as a status leaves it. Rebooted and Seen do not change.
 func (m Machine) after(s *Status) Machine {
@@ -83,10 +75,10 @@ func (m Machine) after(s *Status) Machine {
 		m.KernelBefore, m.OSBefore = m.Kernel, m.OS
 	}
 	m.ID, m.Group, m.Hostname, m.Zone, m.Stage, m.Priority = s.ID, s.Group, s.Hostname, s.Zone, s.Stage, s.Priority
-	m.Member, m.Wanted, m.Failed = s.Member, s.Wanted, s.State == failedState
+	m.Member, m.Wanted, m.Failed = s.Member, s.Wanted, s.State == AgentFailed
 	m.Distribution, m.Unhealthy = cmp.Or(s.Distribution, m.Distribution), s.Unhealthy
 	m.Updated = s.Updated
-	m.Forgotten = m.Forgotten && (s.isUnhealthy() || s.State == verifyingState)
+	m.Forgotten = m.Forgotten && (s.isUnhealthy() || s.State == AgentVerifying)
 	if !s.asksForReboot() {
 		m.Wanted = ""
 	}
@@ -175,8 +167,7 @@ func (k *machineKeys) holds(m *Machine) bool {
 		return false
 	}
 	r, err := DecodeHolder(k.holder)
-	listed := m.record()
-	return err != nil || r.mayShareHost(&listed)
+	return err != nil || r.mayShareHost(machine.Identity{ID: m.ID, Group: m.Group, Hostname: m.Hostname})
 }
 
 func (s *Scope) entryKey(m *Machine) string { return s.prefix + entries + m.path() }
@@ -224,6 +215,15 @@ func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now ti
 	return err
 }
 
+// forgetsUnhealthy returns the writes after which nobody waits for an unhealthy machine. Its entry keeps that fact through a
+// restart of its agent, and each report copies it to the status.
+func (g *Group) forgetsUnhealthy(k *machineKeys, s *Status, lease clientv3.LeaseID) []clientv3.Op {
+	entry := k.entry.after(s)
+	entry.Forgotten = true
+	s.Forgotten = true
+	return append(g.putStatus(k, lease, s), g.putPresence(s, lease), putJSON(g.entryKey(&entry), entry))
+}
+
 func (k *machineKeys) whyNotForget(m *Machine) string {
 	switch {
 	case k.status(m) != nil:
@@ -255,7 +255,7 @@ func (g *Group) noteForgotten(t *operation, m *Machine, by, reason string, now t
 func (g *Group) HasMachines(ctx context.Context) (bool, error) {
 	var counts []clientv3.Op
 	for _, part := range []string{entries, agents, queues, holders} {
-		counts = append(counts, clientv3.OpGet(g.keysOf(part), clientv3.WithPrefix(), clientv3.WithCountOnly()))
+		counts = append(counts, g.count(part))
 	}
 	found, _, err := g.begin(ctx, "count machines").read(counts...)
 	return slices.ContainsFunc(found, func(r *pb.RangeResponse) bool { return r.Count > 0 }), err
@@ -263,3 +263,8 @@ func (g *Group) HasMachines(ctx context.Context) (bool, error) {
 
 // keysOf returns the prefix of the group's keys in a part of the key space.
 func (g *Group) keysOf(part string) string { return g.prefix + part + url.QueryEscape(g.group) + "/" }
+
+// count returns the read of how many keys the group has in a part of the key space.
+func (g *Group) count(part string) clientv3.Op {
+	return clientv3.OpGet(g.keysOf(part), clientv3.WithPrefix(), clientv3.WithCountOnly())
+}

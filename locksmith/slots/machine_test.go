@@ -49,9 +49,9 @@ func (a *fakeAgent) crash() {
 }
 
 // queue puts the machine into the queue, with a request from noon.
-func (a *fakeAgent) queue() Record {
+func (a *fakeAgent) queue() Request {
 	a.t.Helper()
-	want := a.Record()
+	want := a.Request()
 	want.Since, want.TakenBy = noon, TakenByAgent
 	testenv.Must(a.t, a.group.Enqueue(a.t.Context(), a.lease, want))
 	return want

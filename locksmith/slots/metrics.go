@@ -65,13 +65,7 @@ type collector struct {
 // missingMachines is what a scrape knows of the missing machines of a group.
 type missingMachines struct {
 	count int64
-	some  []*Machine // with the names in their keys
-}
-
-// first returns the record of the first one.
-func (m missingMachines) first() *Record {
-	a := Absence{Machine: *m.some[0], Missing: true, needsID: namesakesAmong(m.some).needsID(m.some[0])}
-	return new(a.Record())
+	some  []*Absence // with the names in their keys
 }
 
 // Describe sends the descriptions of all gauges.
@@ -100,7 +94,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	for group, m := range missing {
 		out <- prometheus.MustNewConstMetric(c.missing, prometheus.GaugeValue, float64(m.count), group)
 		if len(m.some) > 0 {
-			r := m.first()
+			noteNamesakes(m.some)
+			r := m.some[0].Obstacle()
 			out <- prometheus.MustNewConstMetric(c.toForget, prometheus.GaugeValue, 1, group, line.Printable(r.Name()), r.ForgetCommand())
 		}
 	}
@@ -119,7 +114,7 @@ func (c *collector) shown(ctx context.Context) []*Group {
 		for _, kv := range found.GetKvs() {
 			name, ok := groupIn(kv.Key, prefix)
 			if ok && len(groups) < maxGroupsShown && !slices.ContainsFunc(groups, func(g *Group) bool { return g.group == name }) {
-				groups = append(groups, groupOf(c.fleet.client, c.fleet.prefix, name))
+				groups = append(groups, c.fleet.sibling(name))
 			}
 		}
 	}
@@ -137,7 +132,7 @@ func groupIn(key []byte, prefix string) (name string, ok bool) {
 // queue, because every agent calls it.
 func (g *Group) measure(ctx context.Context, missing map[string]missingMachines) ([]int64, error) {
 	found, _, err := g.begin(ctx, "read metrics").read(slices.Concat([]clientv3.Op{
-		g.countQueue(),
+		g.count(queues),
 		clientv3.OpGet(g.keysOf(missingMarks), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(maxMarksShown)),
 		clientv3.OpGet(g.prefix+missingMarks, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(maxMarksShown)),
 		clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()),
@@ -159,13 +154,13 @@ func (g *Group) measure(ctx context.Context, missing map[string]missingMachines)
 }
 
 // markedIn returns the machines that the keys of some marks name, by group.
-func (g *Group) markedIn(marks []*mvccpb.KeyValue) map[string][]*Machine {
-	found := map[string][]*Machine{}
+func (g *Group) markedIn(marks []*mvccpb.KeyValue) map[string][]*Absence {
+	found := map[string][]*Absence{}
 	for _, kv := range marks {
 		m := &Machine{}
 		_ = decodeListed(kv, strings.TrimPrefix(string(kv.Key), g.prefix+missingMarks), m, m) // the value was not read
 		if checkName("group", m.Group) == nil {
-			found[m.Group] = append(found[m.Group], m)
+			found[m.Group] = append(found[m.Group], &Absence{Machine: *m, Missing: true})
 		}
 	}
 	return found

@@ -16,7 +16,7 @@ func (m *monitor) review(s *Snapshot) (due []monitorWrite) {
 	c, heard, unsaved := s.census(), map[string]time.Time{}, map[int64]time.Time{}
 	m.awaitReturns(c)
 	for _, name := range c.names {
-		g, view := groupOf(m.fleet.client, m.fleet.prefix, name), s.Groups[name]
+		g, view := m.fleet.sibling(name), s.Groups[name]
 		entries := map[string]Machine{}
 		for _, entry := range view.Machines {
 			entries[entry.path()], heard[entry.path()] = entry, m.heard[entry.path()]

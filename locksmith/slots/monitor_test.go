@@ -121,7 +121,7 @@ func testMonitorForgets(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{ForgetAfterSeconds: 300})
 	acquire(t, g, "holder")
 	for _, s := range []Status{
-		{ID: "canary", Wanted: "a kernel"}, {ID: "failed", Stage: 1, State: failedState}, {ID: "holder", Stage: 1},
+		{ID: "canary", Wanted: "a kernel"}, {ID: "failed", Stage: 1, State: AgentFailed}, {ID: "holder", Stage: 1},
 		{ID: "idle canary"}, {ID: "last stage", Stage: 1, Wanted: "a kernel"},
 	} {
 		boot(t, g, s).crash()

@@ -29,7 +29,7 @@ func (g *Group) CheckName(ctx context.Context) (warning string, err error) {
 	}
 	var counts []clientv3.Op
 	for _, part := range []string{entries, agents, queues, holders, histories, termsOfGroups} {
-		counts = append(counts, clientv3.OpGet(g.keysOf(part), clientv3.WithPrefix(), clientv3.WithCountOnly()))
+		counts = append(counts, g.count(part))
 	}
 	found, _, err := t.read(counts...)
 	if err != nil {

@@ -2,15 +2,49 @@ package slots
 
 import (
 	"context"
+	cryptorand "crypto/rand"
+	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/recipes/connection"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
+// If each release woke all waiters, a grant would cost as much as the queue is long. So in a long queue a waiter is on call: it
+// watches only its own key, which the monitor writes when its turn has come (call.go). In a short queue, or without a monitor,
+// it watches the whole group. This only saves reads: the same rules answer.
+
+// farPoll is how often a waiter on call confirms that it has missed no call.
+const farPoll = time.Minute
+
+// queueEntry is the key of a waiter on call, as the waiter has last seen it.
+type queueEntry struct {
+	key       string
+	revision  int64     // of the store at that read
+	modified  int64     // mod revision of the key. A call changes it
+	confirmed time.Time // when the waiter last knew that there was no call
+}
+
+// wakeup is the watch of a waiter.
+type wakeup struct {
+	entry   *queueEntry // nil: it watches the group
+	changed <-chan error
+	ended   <-chan struct{}
+	stop    func()
+
+	// These are for the watch of an entry: see watchKeepsUp.
+	stream   context.Context
+	progress atomic.Int64 // the revision that its member is known to have
+	expected int64        // the revision that it must reach
+	mustAsk  bool         // for its progress, at the next look
+}
+
 // IsOnCall reports whether the machine waits in a long queue until the monitor calls it.
-func (w *Waiter) IsOnCall() bool { return w.position.anchor.isOwn }
+func (w *Waiter) IsOnCall() bool { return w.onCall != nil }
 
 // QueueLength returns how many machines were in the queue when the waiter last looked.
 func (w *Waiter) QueueLength() int { return w.queueLength }
@@ -24,17 +58,92 @@ func (w *Waiter) Why(refused reason.Reason) reason.Reason {
 	return refused
 }
 
-// Snooze is CanSleep that lets a machine on call sleep for longer. Once a minute it confirms that there has been no call, that a
+// Watch is [Group.Watch] for a waiter. On call, it sends only when the machine's turn has come. Call it again after each
+// Acquire, and use the channel that it returns then. The watch ends with ctx, or with Unwatch.
+func (w *Waiter) Watch(ctx context.Context) <-chan error {
+	if w.wakeup != nil && w.wakeup.entry == w.onCall {
+		return w.wakeup.changed
+	}
+	w.Unwatch()
+
+	ctx, stop := context.WithCancel(ctx)
+	w.wakeup = &wakeup{entry: w.onCall, ended: ctx.Done(), stop: stop}
+	if w.IsOnCall() {
+		w.wakeup.changed = w.Group.watchEntry(ctx, w.wakeup)
+	} else {
+		w.wakeup.changed = w.Group.Watch(ctx)
+	}
+	return w.wakeup.changed
+}
+
+// Unwatch ends the watch, if there is one.
+func (w *Waiter) Unwatch() {
+	if w.wakeup != nil {
+		w.wakeup.stop()
+	}
+	w.wakeup = nil
+}
+
+// watchEntry stops w, and then sends nil once, when the monitor has called, the entry has gone, or the watch has failed.
+func (g *Group) watchEntry(ctx context.Context, w *wakeup) <-chan error {
+	changed, key, revision := make(chan error, 1), w.entry.key, w.entry.revision
+	w.stream = connection.WithWatchStream(ctx, cryptorand.Text())
+	w.progress.Store(revision)
+
+	go func() {
+		for resp := range g.client.Watch(w.stream, key, clientv3.WithRev(revision+1)) {
+			if resp.IsProgressNotify() {
+				w.progress.Store(max(revision, resp.Header.Revision))
+			}
+			if len(resp.Events) > 0 {
+				break
+			}
+			if resp.Err() != nil { // all waiters may have the same error
+				retry.Sleep(ctx, rand.N(rewatchDelay))
+			}
+		}
+		w.stop()
+		changed <- nil
+	}()
+	return changed
+}
+
+// awaitsCall reports whether the waiter is on call, and its watch has no news.
+func (w *Waiter) awaitsCall() bool {
+	if !w.IsOnCall() || w.wakeup == nil {
+		return false
+	}
+
+	select {
+	case <-w.wakeup.ended:
+		return false
+	default:
+		return w.wakeup.entry == w.onCall
+	}
+}
+
+// Snooze reports whether the waiter need not call Acquire now. Once a minute it confirms that there has been no call, that a
 // monitor still makes them, and that its watch would deliver one. want is what the machine would pass to Acquire.
-func (w *Waiter) Snooze(ctx context.Context, want Record, now time.Time) bool {
-	if w.CanSleep(now) || !w.IsOnCall() || !w.watchesAnchor() || w.hasOtherKernel(w.withKernel(want)) {
-		return w.CanSleep(now)
+func (w *Waiter) Snooze(ctx context.Context, want Request, now time.Time) bool {
+	if !w.awaitsCall() || !w.hasSession() {
+		return false
 	}
-	own := w.lookAtQueue(ctx, want, now)
-	if own.isOwn && own.modified == w.position.anchor.modified && w.queueLength > shortQueue && w.watchKeepsUp(ctx, own.revision) {
-		w.position.asked = now
+	if now.Sub(w.onCall.confirmed).Abs() < farPoll {
+		return true
 	}
-	return w.CanSleep(now)
+	if w.isQueuedOtherwise(w.withKernel(want)) {
+		return false
+	}
+
+	entry := w.lookAtQueue(ctx, want, now)
+	if entry == nil || w.queueLength <= shortQueue {
+		return false
+	}
+	if entry.modified != w.onCall.modified || !w.watchKeepsUp(ctx, entry.revision) {
+		return false
+	}
+	w.onCall.confirmed = now
+	return true
 }
 
 // watchKeepsUp reports whether the member of the watch follows the store. One that is behind would delay the call, and with it
@@ -46,38 +155,50 @@ func (w *Waiter) watchKeepsUp(ctx context.Context, revision int64) bool {
 		defer context.AfterFunc(ctx, u.stop)()
 		return w.Group.client.RequestProgress(u.stream) == nil
 	}
+
 	keepsUp := u.progress.Load() >= u.expected
 	u.expected, u.mustAsk = revision, true
 	return keepsUp
 }
 
-// lookAtQueue counts the queue. If a monitor calls, it returns the machine's own key as an anchor. Otherwise, and after an
-// error, it returns zero: then the machine asks for a slot without a call.
-func (w *Waiter) lookAtQueue(ctx context.Context, want Record, now time.Time) anchor {
+// chooseWait puts the waiter on call if a monitor calls, and the queue is long. It then stays on call while the queue shrinks.
+func (w *Waiter) chooseWait(ctx context.Context, want Request, now time.Time) {
+	entry := w.lookAtQueue(ctx, want, now)
+	if w.IsOnCall() || w.queueLength > shortQueue {
+		w.onCall = entry
+	}
+}
+
+// lookAtQueue counts the queue. It returns the machine's own entry if a monitor calls. Otherwise, and after an error, it returns
+// nil: then the machine asks for a slot without a call.
+func (w *Waiter) lookAtQueue(ctx context.Context, want Request, now time.Time) *queueEntry {
 	g, key := w.Group, w.Group.queueKey(want)
 	reads := []clientv3.Op{
-		g.countQueue(), clientv3.OpGet(key, clientv3.WithKeysOnly()), clientv3.OpGet(g.prefix+callsKey, clientv3.WithCountOnly()),
+		g.count(queues), clientv3.OpGet(key, clientv3.WithKeysOnly()), clientv3.OpGet(g.prefix+callsKey, clientv3.WithCountOnly()),
 		clientv3.OpGet(g.standingKey()),
 	}
 	if want.followsCanaries() {
-		reads = append(reads, clientv3.OpGet(groupOf(g.client, g.prefix, want.Home).standingKey()))
+		reads = append(reads, clientv3.OpGet(g.sibling(want.Home).standingKey()))
 	}
 	found, revision, err := g.begin(ctx, "look at the queue").read(reads...)
 	if err != nil {
-		return anchor{}
+		return nil
 	}
 	w.queueLength = int(found[0].Count)
+
+	// The soak must begin when a canary returns, and not when this machine is called.
 	standings := newSnapshot(revision)
 	for _, answer := range found[3:] {
 		standings.add(g.prefix, answer)
 	}
-	g.skew.correctReturns(standings.group(g.group), now) // the soak must begin when a canary returns, and not at the call
+	g.skew.noteReturns(standings.group(g.group), now)
 	if want.followsCanaries() {
-		g.homeSkew.correctReturns(standings.group(want.Home), now)
+		g.homeSkew.noteReturns(standings.group(want.Home), now)
 	}
-	entry, isCalling := first(found[1]), found[2].Count > 0
-	if entry == nil || !isCalling {
-		return anchor{}
+
+	own, isCalling := first(found[1]), found[2].Count > 0
+	if own == nil || !isCalling {
+		return nil
 	}
-	return anchor{key: key, revision: revision, isOwn: true, modified: entry.ModRevision}
+	return &queueEntry{key: key, revision: revision, modified: own.ModRevision, confirmed: now}
 }

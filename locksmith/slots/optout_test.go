@@ -51,9 +51,9 @@ func testOptOut(t *testing.T, g *Group) {
 	setCountsMissing(t, g, false)
 
 	release(t, turn(t, g, boot(t, g, Status{ID: "b"}).queue(), noon, ""))
-	release(t, grant(t, g, Record{ID: "of FleetLock"}))
+	release(t, grant(t, g, Request{ID: "of FleetLock"}))
 	release(t, grant(t, sibling(g, "unit"), restartOn(g, "b")))
-	release(t, grant(t, sibling(g, "other"), Record{ID: "c", Member: "m2"}))
+	release(t, grant(t, sibling(g, "other"), Request{ID: "c", Member: "m2"}))
 }
 
 func testReleasesInTurn(t *testing.T, g *Group) {
@@ -67,7 +67,7 @@ func testReleasesInTurn(t *testing.T, g *Group) {
 		t.Helper()
 		asks := sibling(g, g.Name())
 		asks.DryRun()
-		if _, err := asks.Acquire(t.Context(), Record{ID: "b"}); errors.Is(err, ErrFull) != counts {
+		if _, err := asks.Acquire(t.Context(), Request{ID: "b"}); errors.Is(err, ErrFull) != counts {
 			t.Fatalf("after %s, Acquire returns %v", after, err)
 		}
 		if part := stored(g.missingPolicyKey()); (part == `{"count_missing":true}`) != earlierAgentsCount {
@@ -109,7 +109,7 @@ func testOnlyItsKeyOptsOut(t *testing.T, g *Group) {
 	boot(t, g, Status{ID: "dead"}).crash()
 	for _, field := range []string{"ignore_missing", "IgnoreMissing", "-"} {
 		put(t, g, g.policyKey(), `{"`+field+`":true}`)
-		if _, err := g.Acquire(t.Context(), Record{ID: "b"}); err == nil {
+		if _, err := g.Acquire(t.Context(), Request{ID: "b"}); err == nil {
 			t.Fatalf("the field %s of the policy has opted out", field)
 		}
 	}
@@ -122,13 +122,13 @@ func testGroupsWithoutPolicy(t *testing.T, g *Group) {
 	boot(t, sibling(g, "a.b"), Status{ID: "dead", Member: "m1"}).crash()
 	boot(t, sibling(g, "z"), Status{ID: "ill", Unhealthy: true})
 
-	release(t, grant(t, g, Record{ID: "b"}))
-	wantRefusal(t, g, Record{ID: "b", Member: "m2"}, RefusedMember, "dead also runs a member")
+	release(t, grant(t, g, Request{ID: "b"}))
+	wantRefusal(t, g, Request{ID: "b", Member: "m2"}, RefusedMember, "dead also runs a member")
 	limitCluster(t, g, 2)
-	wantRefusal(t, g, Record{ID: "b"}, RefusedCluster, "dead (silent), ill (unhealthy)")
+	wantRefusal(t, g, Request{ID: "b"}, RefusedCluster, "dead (silent), ill (unhealthy)")
 	forget(t, sibling(g, "a.b"), "dead")
 	limitCluster(t, g, 1)
-	wantRefusal(t, g, Record{ID: "b"}, RefusedCluster, "repair ill or, to continue while it is down, run: locksmithctl --group z forget ill")
+	wantRefusal(t, g, Request{ID: "b"}, RefusedCluster, "repair ill or, to continue while it is down, run: locksmithctl --group z forget ill")
 }
 
 func testManyGroups(t *testing.T, g *Group) {
@@ -137,7 +137,7 @@ func testManyGroups(t *testing.T, g *Group) {
 	}
 	boot(t, sibling(g, "z"), Status{ID: "dead"}).crash()
 	limitCluster(t, g, 1)
-	wantRefusal(t, g, Record{ID: "b"}, RefusedCluster, "dead (silent)")
+	wantRefusal(t, g, Request{ID: "b"}, RefusedCluster, "dead (silent)")
 }
 
 // No monitor has removed the old entries yet.
@@ -148,16 +148,16 @@ func testLivesOn(t *testing.T, g *Group) {
 	boot(t, g, Status{ID: "restarted", BootID: "restarted"})
 	boot(t, g, Status{ID: "renamed", Hostname: "new name", BootID: "next", PreviousBoot: "renamed"})
 	boot(t, sibling(g, "other"), Status{ID: "moved", BootID: "moved"})
-	grant(t, g, Record{ID: "b"})
+	grant(t, g, Request{ID: "b"})
 }
 
 func TestGrantComparesTheOptOut(t *testing.T) {
 	t.Parallel()
 	endpoint := coorddtest.Start(t)
-	for name, asking := range map[string]func(dead *Group) (group string, want Record){
-		"the same group": func(dead *Group) (string, Record) { return dead.Name(), Record{ID: "b"} },
-		"a restart":      func(dead *Group) (string, Record) { return "unit", restartOn(dead, "b") },
-		"another group":  func(*Group) (string, Record) { return "other", Record{ID: "b", Member: "m2"} },
+	for name, asking := range map[string]func(dead *Group) (group string, want Request){
+		"the same group": func(dead *Group) (string, Request) { return dead.Name(), Request{ID: "b"} },
+		"a restart":      func(dead *Group) (string, Request) { return "unit", restartOn(dead, "b") },
+		"another group":  func(*Group) (string, Request) { return "other", Request{ID: "b", Member: "m2"} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newGroupAlone(t, newClient(t, endpoint))

@@ -15,7 +15,7 @@ import (
 // fleetCase is a random fleet, small enough that several rules often apply at once.
 type fleetCase struct {
 	rules          Rules
-	holders, queue []Record
+	holders, queue []Request
 	now            time.Time
 }
 
@@ -42,7 +42,7 @@ func randomCase(rng *rand.Rand) fleetCase {
 	}
 	if rng.IntN(3) == 0 { // a leftover entry
 		r := c.queue[rng.IntN(len(c.queue))]
-		r.Stage, r.Fence = rng.IntN(3), int64(rng.IntN(1000))
+		r.Stage, r.Position = rng.IntN(3), int64(rng.IntN(1000))
 		c.queue = append(c.queue, r)
 	}
 	if len(c.holders) > 0 && rng.IntN(3) == 0 {
@@ -55,9 +55,9 @@ func randomCase(rng *rand.Rand) fleetCase {
 	return c
 }
 
-func randomMachine(rng *rand.Rand, id, group string) Record {
-	r := Record{ID: id, Group: group, Zone: []string{"", "z1", "z2", "z3"}[rng.IntN(4)], Stage: rng.IntN(3), Priority: rng.IntN(2),
-		Since: noon.Add(-time.Duration(rng.IntN(20)) * time.Minute), Fence: int64(rng.IntN(1000))}
+func randomMachine(rng *rand.Rand, id, group string) Request {
+	r := Request{ID: id, Group: group, Zone: []string{"", "z1", "z2", "z3"}[rng.IntN(4)], Stage: rng.IntN(3), Priority: rng.IntN(2),
+		Since: noon.Add(-time.Duration(rng.IntN(20)) * time.Minute), Position: int64(rng.IntN(1000))}
 	if rng.IntN(4) == 0 {
 		r.Member = id
 	}
@@ -65,11 +65,11 @@ func randomMachine(rng *rand.Rand, id, group string) Record {
 }
 
 // mayJoin reports whether all documented limits hold after one more grant.
-func mayJoin(r *Rules, down []Record, want Record) bool {
+func mayJoin(r *Rules, down []Request, want Request) bool {
 	if r.ClusterStanding.Pause != nil || r.Standing.Pause != nil {
 		return false
 	}
-	fits := func(p Policy, none int, of func(Record) bool) bool {
+	fits := func(p Policy, none int, of func(Request) bool) bool {
 		n, zones := 1, map[string]int{}
 		for _, d := range down {
 			if of(d) {
@@ -91,12 +91,12 @@ func mayJoin(r *Rules, down []Record, want Record) bool {
 		}
 	}
 	return (want.Member == "" || members == 0) &&
-		fits(r.Group, DefaultMax, func(d Record) bool { return d.Group == want.Group }) &&
-		fits(r.Cluster, MaxSlots, func(Record) bool { return true })
+		fits(r.Group, DefaultMax, func(d Request) bool { return d.Group == want.Group }) &&
+		fits(r.Cluster, MaxSlots, func(Request) bool { return true })
 }
 
 // mayStart reports whether the documented stages before that of want are complete.
-func mayStart(r *Rules, holders, queue []Record, want Record, now time.Time) bool {
+func mayStart(r *Rules, holders, queue []Request, want Request, now time.Time) bool {
 	if want.Stage == 0 {
 		return true
 	}
@@ -144,12 +144,12 @@ func TestTurnOracle(t *testing.T) {
 		var got []string
 		seen := map[string]bool{}
 		for i, w := range c.queue {
-			if err := c.rules.Refuses(c.holders, w); (err == nil) != mayJoin(&c.rules, c.holders, w) {
+			if err := turnsBehind(&c.rules, c.holders, c.now).judge(&w, anyTime).Err(); (err == nil) != mayJoin(&c.rules, c.holders, w) {
 				t.Fatalf("seed %d: Refuses(%s) = %v, but the documentation says the opposite\n%s", seed, w.ID, err, c)
 			}
-			first := !seen[w.ID] && !slices.ContainsFunc(c.holders, func(h Record) bool { return h.key() == w.key() })
+			first := !seen[w.ID] && !slices.ContainsFunc(c.holders, func(h Request) bool { return h.key() == w.key() })
 			seen[w.ID] = true
-			err := c.rules.Turn(c.holders, c.queue[:i], w, c.now)
+			err := turnOf(&c.rules, c.holders, c.queue[:i], w, c.now)
 			if r, ok := errors.AsType[*RefusedError](err); ok {
 				refused[r.Kind]++
 			}
@@ -162,6 +162,7 @@ func TestTurnOracle(t *testing.T) {
 			t.Fatalf("seed %d: the machines %v get a slot, want %v\n%s", seed, got, want, c)
 		}
 		checkTurns(t, seed, c)
+		checkAdmit(t, seed, c, want)
 	}
 	for _, kind := range []Refusal{RefusedPaused, RefusedCluster, RefusedZone, RefusedMember, RefusedStage, RefusedQueue} {
 		if refused[kind] < cases/60 {
@@ -176,12 +177,34 @@ func TestTurnOracle(t *testing.T) {
 // checkTurns compares one pass through the queue with a separate check of each machine.
 func checkTurns(t *testing.T, seed uint64, c fleetCase) {
 	t.Helper()
-	turns := c.rules.Turns(c.holders, c.now)
+	turns := turnsBehind(&c.rules, c.holders, c.now)
 	for i := range c.queue {
-		leftOver, err := turns.Next(&c.queue[i])
-		if one := c.rules.Turn(c.holders, c.queue[:i], c.queue[i], c.now); !leftOver && fmt.Sprint(one) != fmt.Sprint(err) {
+		leftOver, verdict := turns.Next(&c.queue[i])
+		err := verdict.Err()
+		if one := turnOf(&c.rules, c.holders, c.queue[:i], c.queue[i], c.now); !leftOver && fmt.Sprint(one) != fmt.Sprint(err) {
 			t.Fatalf("seed %d: for queue entry %d, Turns returned %v, Turn %v\n%s", seed, i, err, one, c)
 		}
+	}
+}
+
+// checkAdmit checks that skipping the machines which an earlier refusal covers changes nothing.
+func checkAdmit(t *testing.T, seed uint64, c fleetCase, want []string) {
+	t.Helper()
+	var queue []*Request
+	for i, r := range c.queue {
+		if slices.ContainsFunc(c.queue[:i], func(earlier Request) bool { return earlier.ID == r.ID }) {
+			return // a simulation has each machine once
+		}
+		queue = append(queue, &c.queue[i])
+	}
+
+	going, _ := turnsBehind(&c.rules, c.holders, c.now).Admit(queue)
+	var got []string
+	for _, i := range going {
+		got = append(got, queue[i].ID)
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("seed %d: Admit lets the machines %v go, want %v\n%s", seed, got, want, c)
 	}
 }
 
@@ -202,23 +225,23 @@ func (c fleetCase) String() string {
 func TestPlaceLeftOver(t *testing.T) {
 	r := Rules{Group: Policy{Max: at(2)}}
 	m := machines("a", "b")
-	if err := r.Turn(m[:1], m[:1], m[1], noon); err != nil {
+	if err := turnOf(&r, m[:1], m[:1], m[1], noon); err != nil {
 		t.Errorf("b waits for the queue entry of a, which already holds a slot: %v", err)
 	}
 	one := Rules{}
-	if err := one.Turn(nil, m[:1], m[0], noon); err != nil {
+	if err := turnOf(&one, nil, m[:1], m[0], noon); err != nil {
 		t.Errorf("a waits for its own old entry: %v", err)
 	}
 }
 
 // TestTurnsOfManyMachines takes minutes unless one pass through the queue is enough.
 func TestTurnsOfManyMachines(t *testing.T) {
-	var queue []Record
+	var queue []Request
 	for i := range 5000 {
-		queue = append(queue, Record{ID: fmt.Sprint(i), Group: "g", Zone: fmt.Sprint("z", i%7), Stage: 1, Fence: int64(i + 1)})
+		queue = append(queue, Request{ID: fmt.Sprint(i), Group: "g", Zone: fmt.Sprint("z", i%7), Stage: 1, Position: int64(i + 1)})
 	}
 	r := Rules{Group: Policy{Max: at(50), PerZone: 10}}
-	turns, going := r.Turns(nil, noon), 0
+	turns, going := turnsBehind(&r, nil, noon), 0
 	for i := range queue {
 		if _, refused := turns.Next(&queue[i]); refused == nil {
 			going++

@@ -3,27 +3,11 @@ package slots
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/proto/reserved"
 )
-
-// OperatorKeys returns the keys below a prefix that only operators write, and machines only read: all that begin with one of
-// prefixes, in ascending order, and all that match pattern, in which * stands for a group.
-func OperatorKeys(prefix string) (prefixes []string, pattern string) {
-	for _, e := range reserved.Table(prefix) {
-		switch {
-		case !strings.HasPrefix(e.Keys, prefix+"/") || !isForOperators(e):
-		case e.Match == reserved.Pattern:
-			pattern = e.Keys
-		default:
-			prefixes = append(prefixes, e.Keys)
-		}
-	}
-	return prefixes, pattern
-}
 
 func isForOperators(e reserved.Entry) bool {
 	return slices.Equal(e.Writers, []string{reserved.RoleOperator})

@@ -151,25 +151,6 @@ func (s strictness) exceeds(other strictness) bool {
 	return false
 }
 
-// isDead reports whether the machine of r counts as dead. Slots that an operator took are
-// kept, those of updates, and those of failed machines, so that somebody examines them. Only a
-// machine with our agent can be absent.
-func (p *Policy) isDead(r Record, now time.Time) bool {
-	releases := p.DeadHolder == ReleaseAfter || p.DeadHolder == ReleaseIfAbsent && r.TakenBy == TakenByAgent
-	since := r.PhaseSince
-	if p.DeadHolder == ReleaseAfter && r.Phase != Rebooting { // further drains gain no time, but a reboot gets all of it
-		since = cmp.Or(r.Undone, since)
-	}
-	deadAt := since.Add(time.Duration(p.DeadAfterSeconds) * time.Second)
-	return releases && r.Failed == "" && r.Phase != Updating && r.TakenBy != TakenByOperator && !now.Before(deadAt)
-}
-
-// sparesLiveAgent reports whether a slot for which isDead holds stays with a machine whose agent responds. One that is being
-// checked always does: its agent would take the end of the slot for an operator's order to accept what is broken.
-func (p *Policy) sparesLiveAgent(r Record) bool {
-	return p.DeadHolder == ReleaseIfAbsent || r.isReturning()
-}
-
 // Standing is the status of a group, or of all groups together.
 // Operators change it when they pause and resume, machines when they return.
 type Standing struct {

@@ -19,7 +19,7 @@ func newLease(t *testing.T, c *clientv3.Client) clientv3.LeaseID {
 	return granted.ID
 }
 
-func enqueue(t *testing.T, g *Group, want Record) Record {
+func enqueue(t *testing.T, g *Group, want Request) Request {
 	t.Helper()
 	if err := g.Enqueue(t.Context(), newLease(t, g.client), want); err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func enqueue(t *testing.T, g *Group, want Record) Record {
 }
 
 // turn calls AcquireInTurn and checks the refusal; "" means a grant.
-func turn(t *testing.T, g *Group, want Record, now time.Time, refusal Refusal) *Slot {
+func turn(t *testing.T, g *Group, want Request, now time.Time, refusal Refusal) *Slot {
 	t.Helper()
 	s, err := g.AcquireInTurn(t.Context(), want, now)
 	refused, ok := errors.AsType[*RefusedError](err)
@@ -84,7 +84,7 @@ func newGroupAlone(t *testing.T, c *clientv3.Client) *Group {
 }
 
 func testOrder(t *testing.T, g *Group) {
-	want := []Record{
+	want := []Request{
 		{ID: "canary"}, {ID: "urgent", Stage: 1, Priority: 5}, {ID: "first", Stage: 1}, {ID: "second", Stage: 1},
 	}
 	for _, i := range []int{2, 1, 3, 0} {
@@ -103,7 +103,7 @@ func testOrder(t *testing.T, g *Group) {
 }
 
 func testPlace(t *testing.T, g *Group) {
-	first, second := Record{ID: "first"}, Record{ID: "second"}
+	first, second := Request{ID: "first"}, Request{ID: "second"}
 	enqueue(t, g, first)
 	enqueue(t, g, second)
 	enqueue(t, g, first)
@@ -119,10 +119,10 @@ func testPlace(t *testing.T, g *Group) {
 }
 
 func testNotQueued(t *testing.T, g *Group) {
-	if _, err := g.AcquireInTurn(t.Context(), Record{ID: "a"}, noon); !errors.Is(err, ErrNotQueued) {
+	if _, err := g.AcquireInTurn(t.Context(), Request{ID: "a"}, noon); !errors.Is(err, ErrNotQueued) {
 		t.Errorf("AcquireInTurn before Enqueue returned %v, want ErrNotQueued", err)
 	}
-	a := enqueue(t, g, Record{ID: "a"})
+	a := enqueue(t, g, Request{ID: "a"})
 	if err := g.Leave(t.Context(), a); err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func testNotQueued(t *testing.T, g *Group) {
 	if state, err := g.State(t.Context()); err != nil || state.Waiting != 0 || len(state.Holders) != 1 {
 		t.Errorf("after a holder entered the queue again, the group is %+v, %v", state, err)
 	}
-	for _, bad := range []Record{{}, {ID: "a", Stage: -1}, {ID: "a", Stage: MaxStage + 1}, {ID: "a", Priority: MaxPriority + 1}} {
+	for _, bad := range []Request{{}, {ID: "a", Stage: -1}, {ID: "a", Stage: MaxStage + 1}, {ID: "a", Priority: MaxPriority + 1}} {
 		if err := g.Enqueue(t.Context(), clientv3.NoLease, bad); !errors.Is(err, ErrName) {
 			t.Errorf("Enqueue of %+v returned %v, want ErrName", bad, err)
 		}
@@ -148,8 +148,8 @@ func testNotQueued(t *testing.T, g *Group) {
 
 func testManyAhead(t *testing.T, g *Group) {
 	lease := newLease(t, g.client)
-	for i := range firstAhead + 2 {
-		if err := g.Enqueue(t.Context(), lease, Record{ID: fmt.Sprintf("m%03d", i), Zone: "z1"}); err != nil {
+	for i := range 18 {
+		if err := g.Enqueue(t.Context(), lease, Request{ID: fmt.Sprintf("m%03d", i), Zone: "z1"}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -157,8 +157,8 @@ func testManyAhead(t *testing.T, g *Group) {
 		t.Fatal(err)
 	}
 	acquire(t, g, "h") // of another zone, so no machine of z1 can get a slot
-	last := enqueue(t, g, Record{ID: "last"})
-	behind := enqueue(t, g, Record{ID: "behind"})
+	last := enqueue(t, g, Request{ID: "last"})
+	behind := enqueue(t, g, Request{ID: "behind"})
 	turn(t, g, behind, noon, RefusedQueue)
 	turn(t, g, last, noon, "")
 }
@@ -181,7 +181,7 @@ func testReleaseAfter(t *testing.T, g *Group) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	next := enqueue(t, g, Record{ID: "next"})
+	next := enqueue(t, g, Request{ID: "next"})
 	if _, err := g.AcquireInTurn(t.Context(), next, r.PhaseSince.Add(599*time.Second)); !errors.Is(err, ErrFull) {
 		t.Fatalf("AcquireInTurn before the time returned %v, want ErrFull", err)
 	}
@@ -207,7 +207,7 @@ func testReleaseAfterSparesChecks(t *testing.T, g *Group) {
 	if err := g.Report(t.Context(), lease, Status{ID: "back", State: "verifying"}); err != nil {
 		t.Fatal(err)
 	}
-	next, later := enqueue(t, g, Record{ID: "next"}), time.Now().Add(time.Hour)
+	next, later := enqueue(t, g, Request{ID: "next"}), time.Now().Add(time.Hour)
 	turn(t, g, next, later, RefusedFull)
 
 	if _, err := g.client.Revoke(t.Context(), lease); err != nil {
@@ -218,14 +218,14 @@ func testReleaseAfterSparesChecks(t *testing.T, g *Group) {
 
 func testReleaseIfAbsent(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{DeadHolder: ReleaseIfAbsent, DeadAfterSeconds: 600})
-	if _, err := g.Acquire(t.Context(), Record{ID: "silent", TakenBy: TakenByAgent}); err != nil {
+	if _, err := g.Acquire(t.Context(), Request{ID: "silent", TakenBy: TakenByAgent}); err != nil {
 		t.Fatal(err)
 	}
 	lease := newLease(t, g.client)
 	if err := g.Report(t.Context(), lease, Status{ID: "silent", State: "verifying"}); err != nil {
 		t.Fatal(err)
 	}
-	next, later := enqueue(t, g, Record{ID: "next"}), time.Now().Add(time.Hour)
+	next, later := enqueue(t, g, Request{ID: "next"}), time.Now().Add(time.Hour)
 	if _, err := g.AcquireInTurn(t.Context(), next, later); !errors.Is(err, ErrFull) {
 		t.Fatalf("although the holder's agent is alive, AcquireInTurn returned %v", err)
 	}
@@ -237,11 +237,11 @@ func testReleaseIfAbsent(t *testing.T, g *Group) {
 	turn(t, g, next, later, "")
 
 	setPolicy(t, g, Policy{Max: at(2), DeadHolder: ReleaseIfAbsent, DeadAfterSeconds: 600})
-	if _, err := g.Acquire(t.Context(), Record{ID: "other agent", TakenBy: "fleetlock"}); err != nil {
+	if _, err := g.Acquire(t.Context(), Request{ID: "other agent", TakenBy: "fleetlock"}); err != nil {
 		t.Fatal(err)
 	}
 	setPolicy(t, g, Policy{Max: at(1), DeadHolder: ReleaseIfAbsent, DeadAfterSeconds: 600})
-	last := enqueue(t, g, Record{ID: "last"})
+	last := enqueue(t, g, Request{ID: "last"})
 	if _, err := g.AcquireInTurn(t.Context(), last, later); !errors.Is(err, ErrFull) {
 		t.Fatalf("although the holder has no locksmithd, AcquireInTurn returned %v", err)
 	}
@@ -249,7 +249,7 @@ func testReleaseIfAbsent(t *testing.T, g *Group) {
 
 func testClones(t *testing.T, g *Group) {
 	a, b := newLease(t, g.client), newLease(t, g.client)
-	report := func(lease clientv3.LeaseID, hostname, state string) {
+	report := func(lease clientv3.LeaseID, hostname string, state AgentState) {
 		t.Helper()
 		if err := g.Report(t.Context(), lease, Status{ID: "m", Hostname: hostname, State: state}); err != nil {
 			t.Fatal(err)
@@ -263,7 +263,7 @@ func testClones(t *testing.T, g *Group) {
 		}
 		var got []string
 		for _, a := range s.Groups[g.Name()].Agents {
-			got = append(got, a.Hostname+" "+a.State)
+			got = append(got, a.Hostname+" "+string(a.State))
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("the agents are %q, want %q", got, want)
@@ -291,10 +291,10 @@ func testKept(t *testing.T, g *Group) {
 	if err := failed.Fail(t.Context(), "nginx.service is not active", noon); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.Acquire(t.Context(), Record{ID: "kept", TakenBy: TakenByOperator}); err != nil {
+	if _, err := g.Acquire(t.Context(), Request{ID: "kept", TakenBy: TakenByOperator}); err != nil {
 		t.Fatal(err)
 	}
-	next := enqueue(t, g, Record{ID: "next"})
+	next := enqueue(t, g, Request{ID: "next"})
 	if _, err := g.AcquireInTurn(t.Context(), next, time.Now().Add(time.Hour)); !errors.Is(err, ErrFull) {
 		t.Fatalf("AcquireInTurn returned %v, want ErrFull", err)
 	}
@@ -313,7 +313,7 @@ func testBreaker(t *testing.T, g *Group) {
 			t.Fatalf("after %d failures the group has %+v, %v", i+1, st, err)
 		}
 	}
-	c := enqueue(t, g, Record{ID: "c"})
+	c := enqueue(t, g, Request{ID: "c"})
 	turn(t, g, c, noon, RefusedPaused)
 	if err := g.Resume(t.Context(), "ann", noon); err != nil {
 		t.Fatal(err)
@@ -326,7 +326,7 @@ func testBreaker(t *testing.T, g *Group) {
 
 func testReturned(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{SoakSeconds: 600})
-	canary, crowd := enqueue(t, g, Record{ID: "canary"}), enqueue(t, g, Record{ID: "crowd", Stage: 1, Since: noon.Add(-time.Hour)})
+	canary, crowd := enqueue(t, g, Request{ID: "canary"}), enqueue(t, g, Request{ID: "crowd", Stage: 1, Since: noon.Add(-time.Hour)})
 	s := turn(t, g, canary, noon, "")
 	if err := s.Fail(t.Context(), "slow", noon); err != nil {
 		t.Fatal(err)
@@ -352,7 +352,7 @@ func testReturned(t *testing.T, g *Group) {
 // testLateReturn: later stages wait after a canary that was not healthy in time, too.
 func testLateReturn(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{SoakSeconds: 600})
-	canary, crowd := enqueue(t, g, Record{ID: "canary"}), enqueue(t, g, Record{ID: "crowd", Stage: 1, Since: noon.Add(-time.Hour)})
+	canary, crowd := enqueue(t, g, Request{ID: "canary"}), enqueue(t, g, Request{ID: "crowd", Stage: 1, Since: noon.Add(-time.Hour)})
 	s := turn(t, g, canary, noon, "")
 	if err := s.Fail(t.Context(), "slow", noon); err != nil {
 		t.Fatal(err)
@@ -361,7 +361,7 @@ func testLateReturn(t *testing.T, g *Group) {
 		t.Fatal(err)
 	}
 	turn(t, g, crowd, noon, RefusedStage)
-	if err := g.ReturnWithoutSlot(t.Context(), Record{ID: "canary-2"}, noon.Add(10*time.Second)); err != nil {
+	if err := g.ReturnWithoutSlot(t.Context(), Request{ID: "canary-2"}, noon.Add(10*time.Second)); err != nil {
 		t.Fatal(err)
 	}
 	if st, err := g.Terms(t.Context()); err != nil || st.Standing.Failures != 1 {
@@ -375,14 +375,14 @@ func testLateReturn(t *testing.T, g *Group) {
 // others wait for the configured time after they have seen its change.
 func testWrongClocks(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{SoakSeconds: 600, DeadHolder: ReleaseAfter, DeadAfterSeconds: 3600})
-	crowd := enqueue(t, g, Record{ID: "crowd", Stage: 1, Since: noon.AddDate(0, 0, -1)})
+	crowd := enqueue(t, g, Request{ID: "crowd", Stage: 1, Since: noon.AddDate(0, 0, -1)})
 	other, err := NewGroup(g.client, g.prefix, g.group) // of the machine with the wrong clock
 	if err != nil {
 		t.Fatal(err)
 	}
 	now := noon
 	for _, years := range []int{-10, 10} {
-		s := turn(t, g, enqueue(t, g, Record{ID: "canary"}), now, "")
+		s := turn(t, g, enqueue(t, g, Request{ID: "canary"}), now, "")
 		turn(t, g, crowd, now, RefusedFull)
 		if err := s.ReleaseReturned(t.Context(), now.AddDate(years, 0, 0)); err != nil {
 			t.Fatal(err)
@@ -393,8 +393,8 @@ func testWrongClocks(t *testing.T, g *Group) {
 		enqueue(t, g, crowd)
 
 		now = now.Add(time.Hour)
-		turn(t, other, enqueue(t, g, Record{ID: "dead"}), now.AddDate(years, 0, 0), "")
-		waiting := enqueue(t, g, Record{ID: "next"})
+		turn(t, other, enqueue(t, g, Request{ID: "dead"}), now.AddDate(years, 0, 0), "")
+		waiting := enqueue(t, g, Request{ID: "next"})
 		turn(t, g, waiting, now, RefusedFull)
 		turn(t, g, waiting, now.Add(59*time.Minute), RefusedFull)
 		release(t, turn(t, g, waiting, now.Add(61*time.Minute), ""))
@@ -404,7 +404,7 @@ func testWrongClocks(t *testing.T, g *Group) {
 
 func testPause(t *testing.T, g *Group) {
 	fleet := g.Fleet
-	a := enqueue(t, g, Record{ID: "a"})
+	a := enqueue(t, g, Request{ID: "a"})
 	for name, s := range map[string]*Scope{"group": &g.Scope, "cluster": fleet} {
 		if err := s.Pause(t.Context(), Pause{By: "ann", Reason: "a storm", Since: noon}); err != nil {
 			t.Fatal(err)
@@ -490,7 +490,7 @@ func testSnapshot(t *testing.T, g *Group) {
 	acquire(t, g, "h")
 	lease := newLease(t, g.client)
 	fill(t, g, snapshotPage+5, func(i int) clientv3.Op {
-		r := Record{ID: fmt.Sprintf("%05d", i), Priority: i % 3}
+		r := Request{ID: fmt.Sprintf("%05d", i), Priority: i % 3}
 		return putJSON(g.queueKey(r), r)
 	})
 	if err := g.Report(t.Context(), lease, Status{ID: "h", State: "holding"}); err != nil {
@@ -525,7 +525,7 @@ func testClusterLimit(t *testing.T, g *Group) {
 			own, err := NewGroup(fleet.client, fleet.prefix, fmt.Sprint("group-", i))
 			if err == nil {
 				var s *Slot
-				if s, err = own.Acquire(t.Context(), Record{ID: "m"}); err == nil {
+				if s, err = own.Acquire(t.Context(), Request{ID: "m"}); err == nil {
 					granted <- s
 				}
 			}
@@ -544,7 +544,7 @@ func testClusterLimit(t *testing.T, g *Group) {
 
 func testHeldSince(t *testing.T, g *Group) {
 	granted := noon.Add(5 * time.Hour)
-	slot := turn(t, g, enqueue(t, g, Record{ID: "a", Since: noon}), granted, "")
+	slot := turn(t, g, enqueue(t, g, Request{ID: "a", Since: noon}), granted, "")
 	if stored := snapshot(t, g).group(g.Name()).Holders[0]; !stored.Since.Equal(granted) || !slot.Record.Since.Equal(granted) {
 		t.Errorf("the slot is held since %v, and in the store since %v; want %v", slot.Record.Since, stored.Since, granted)
 	}

@@ -35,7 +35,7 @@ func recordOf(t *testing.T, s *Slot) Record {
 // undone returns the slot of machine a, whose drain has failed.
 func undone(t *testing.T, g *Group) *Slot {
 	t.Helper()
-	s := grant(t, g, Record{ID: "a", Hostname: "a", TakenBy: TakenByAgent})
+	s := grant(t, g, Request{ID: "a", Hostname: "a", TakenBy: TakenByAgent})
 	testenv.Must(t, errors.Join(s.SetPhase(t.Context(), Draining, "1", ""), s.Undo(t.Context(), "a hook has failed")))
 	return s
 }
@@ -47,7 +47,7 @@ func testUndo(t *testing.T, g *Group) {
 	if r := recordOf(t, s); r != before || r.Phase != Verifying || !r.StayedUp {
 		t.Errorf("the record was %+v, and is %+v after a second Undo", before, r)
 	}
-	wantRefusal(t, g, Record{ID: "b"}, RefusedFull, "by a")
+	wantRefusal(t, g, Request{ID: "b"}, RefusedFull, "by a")
 	testenv.Must(t, errors.Join(s.Fail(ctx, "503", noon), s.Redo(ctx), s.Redo(ctx)))
 	if r := recordOf(t, s); r.Phase != Held || r.Failed != "503" {
 		t.Errorf("after Redo the record is %+v", r)
@@ -79,7 +79,7 @@ func testRedoExcludes(t *testing.T, g *Group) {
 
 func testRedoAndDeadHolder(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{DeadHolder: ReleaseAfter, DeadAfterSeconds: 3600})
-	ctx, s, next := t.Context(), undone(t, g), enqueue(t, g, Record{ID: "b"})
+	ctx, s, next := t.Context(), undone(t, g), enqueue(t, g, Request{ID: "b"})
 	dead := recordOf(t, s).PhaseSince.Add(time.Hour)
 	testenv.Must(t, errors.Join(s.Redo(ctx), s.SetPhase(ctx, Rebooting, "1", "")))
 	turn(t, sibling(g, g.Name()), next, dead, RefusedFull)
@@ -92,10 +92,10 @@ func testRepair(t *testing.T, g *Group) {
 	ctx, unit := t.Context(), sibling(g, "unit")
 	setPolicy(t, g, Policy{Max: at(9)})
 	undone(t, g)
-	testenv.Must(t, grant(t, g, Record{ID: "back"}).SetPhase(ctx, Back, "2", ""))
-	testenv.Must(t, grant(t, g, Record{ID: "failed"}).Fail(ctx, "503", noon))
+	testenv.Must(t, grant(t, g, Request{ID: "back"}).SetPhase(ctx, Back, "2", ""))
+	testenv.Must(t, grant(t, g, Request{ID: "failed"}).Fail(ctx, "503", noon))
 	testenv.Must(t, grant(t, sibling(g, "other unit"), restartOn(g, "restarted")).Fail(ctx, "503", noon))
-	grant(t, g, Record{ID: "locked", TakenBy: TakenByOperator})
+	grant(t, g, Request{ID: "locked", TakenBy: TakenByOperator})
 
 	boot(t, g, Status{ID: "canary", Unhealthy: true})
 	setPolicy(t, g, Policy{Max: at(0), PerZone: 1, SoakSeconds: 3600})
@@ -128,7 +128,7 @@ func testRepair(t *testing.T, g *Group) {
 func testRepairObeys(t *testing.T, g *Group) {
 	ctx, unit, want := t.Context(), sibling(g, "unit"), restartOn(g, "a")
 	undone(t, g)
-	other := grant(t, unit, Record{ID: "b", Member: "m2"})
+	other := grant(t, unit, Request{ID: "b", Member: "m2"})
 	wantRefusal(t, unit, want, RefusedFull, "by b")
 	want.Member = "m1"
 	wantRefusal(t, unit, want, RefusedMember, "b")

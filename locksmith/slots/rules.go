@@ -4,91 +4,57 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/recipes/human"
 )
 
-// Rules decide on the grants in a group. They do not read the store.
-type Rules struct {
-	Cluster         Policy
-	ClusterStanding Standing
-	Group           Policy
-	Standing        Standing
-	Schedule        Schedule
+// These are the checks of [ruleTable], except those of the limits (limits.go) and of the stages (stage.go).
 
-	homes map[string]*GroupView // for restarts and default locks: the groups of their machines
+// checkDamage refuses while a slot or a policy is unreadable, because it may count against any machine.
+func (h *hearing) checkDamage() {
+	d := h.facts.damage
+	if d == nil {
+		return
+	}
+
+	refused := refuse(RefusedDamaged, "no machine gets a slot while this policy is unreadable: %s", d.Key)
+	if d.ID != "" {
+		refused = refuse(RefusedDamaged, "no machine gets a slot while this slot record is unreadable: %s of group %s", d.ID, d.Group)
+	}
+	refused.subject = d.Key
+	h.addForAll(h.groups[0], refused)
 }
 
-// Refuses returns why want gets no slot while these machines are down, as a [*RefusedError], or nil if it gets one: see
-// [Snapshot.Down]. It knows no time, and so no schedule. It checks in this order: pauses; a restart and a reboot of the same
-// machine; other members of the store that are down; the limits of the group and of the cluster; their zone limits. Machines
-// without a zone share one zone without a name. A further machine that is down never ends a refusal. For a repair, see
-// [Group.IsRepair].
-func (r *Rules) Refuses(holders []Record, want Record) error {
-	return r.refuses(newDownCounts(holders), &want)
+// checkPauses applies the pauses of the cluster and of the groups.
+func (h *hearing) checkPauses() {
+	if pause := h.cluster.Standing.Pause; pause != nil {
+		h.addForAll(h.cluster, pause.Refusal("the cluster"))
+	}
+
+	for _, group := range h.groups {
+		pause := group.Standing.Pause
+		if pause == nil {
+			continue
+		}
+		if pause.IsBreaker() && h.holdsFailedUpdate(group.name) { // another update is how that machine gets repaired
+			continue
+		}
+
+		what := "the group"
+		if h.want.isRestart() { // it has two groups
+			what = "group " + group.name
+		}
+		h.addForAll(group, pause.Refusal(what))
+	}
 }
 
-func (r *Rules) refuses(down *downCounts, want *Record) error {
-	if down.isFailing(want) {
-		down = down.forFailing[down.verdictOn(want)]
-	}
-	r = r.applyingTo(down, want)
-	if err := r.refusesPaused(want); err != nil {
-		return err
-	}
-	if err := refusesBusy(down.slots[want.ID], want); err != nil {
-		return err
-	}
-	if err := refusesMember(down.members, want); err != nil {
-		return err
-	}
-	return r.refusesLimits(down, want)
-}
-
-// refusesLimits applies the limits of the groups, the cluster and their zones.
-func (r *Rules) refusesLimits(down *downCounts, want *Record) error {
-	own, all := down.of(want.Group).without(want), down.of("").without(want)
-	if err := r.Group.refusesFull("", own, want); err != nil {
-		return err
-	}
-	if err := r.refusesHome(down, want); err != nil {
-		return err
-	}
-	if limit := r.Cluster.MaxOr(MaxSlots); len(all.names) >= limit {
-		return refuse(RefusedCluster, "%d machines of all groups hold a slot, at most %d may: %s%s",
-			len(all.names), limit, all.names, all.toForget.howToForget())
-	}
-	if err := r.Group.refusesZone("group", own, want.Zone); err != nil {
-		return err
-	}
-	return r.Cluster.refusesZone("cluster", all, want.Zone)
-}
-
-// home returns the terms of the group in which a restart also counts.
-func (r *Rules) home(want *Record) *Terms { return r.termsOf(want.Home) }
-
-func (r *Rules) termsOf(group string) *Terms {
-	if g := r.homes[group]; g != nil {
-		return &g.Terms
-	}
-	return &Terms{}
-}
-
-func (r *Rules) refusesPaused(want *Record) error {
-	what, pause := "the cluster", r.ClusterStanding.Pause
-	if pause == nil {
-		what, pause = "the group", r.Standing.Pause
-		if want.isRestart() { // it has two groups
-			what = "group " + want.Group
+// holdsFailedUpdate reports whether the request is for a slot of this group that its machine has kept after a failed update.
+func (h *hearing) holdsFailedUpdate(group string) bool {
+	for _, own := range h.counts.slots[h.want.ID] {
+		if own.key() == h.want.key() && own.Group == group {
+			return own.Updated && own.Failed != ""
 		}
 	}
-	if pause == nil && want.Home != "" {
-		what, pause = "group "+want.Home, r.home(want).Standing.Pause
-	}
-	if pause == nil {
-		return nil
-	}
-	return pause.Refusal(what)
+	return false
 }
 
 // Refusal returns the refusal of a slot during the pause. what names what is paused, such as "the cluster".
@@ -96,182 +62,168 @@ func (p *Pause) Refusal(what string) *RefusedError {
 	return refuse(RefusedPaused, "%s is paused by %s since %s: %s", what, p.By, human.Time(p.Since.UTC()), p.Reason)
 }
 
-// refusesHome applies the limits of its machine's group to a restart, and to a default lock.
-func (r *Rules) refusesHome(down *downCounts, want *Record) error {
-	groups := want.otherGroups()
-	if want.hasStandIn() {
-		groups = []string{want.Home}
-	}
-
-	for _, group := range groups {
-		policy, others := &r.termsOf(group).Policy, down.of(group).without(want)
-		if err := policy.refusesFull("in group "+group+", ", others, want); err != nil {
-			return err
-		}
-		if err := policy.refusesZone("group "+group, others, want.Zone); err != nil {
-			return err
+// checkHolds refuses a machine that an operator has put on hold.
+func (h *hearing) checkHolds() {
+	for _, group := range h.groups {
+		if hold := group.Schedule.HoldOf(h.want.ID, h.now); hold != nil {
+			h.add(&RefusedError{Kind: RefusedOnHold, Why: hold.String(), Until: hold.Until, Group: group.name})
 		}
 	}
-	return nil
 }
 
-// refusesBusy keeps a restart and a reboot of one machine apart, given the slots with its id. A machine that is back from its
-// reboot, or has failed, may restart units, which may repair it. So may one whose slot an operator has taken.
-func refusesBusy(slots []*Record, want *Record) error {
-	for _, h := range slots {
-		switch {
-		case !h.mayShareHost(want) || h.isRestart() == want.isRestart():
-		case h.isRestart() && h.Failed != "":
-			return refuse(RefusedBusy, "the %s on this machine has failed: %s; restart it again or, %s",
-				cmp.Or(h.Reason, "restart"), h.Failed, h.HowToRelease())
-		case h.isRestart():
-			return refuse(RefusedBusy, "the %s on this machine is not over", cmp.Or(h.Reason, "restart"))
-		case h.isGoingDown() && h.TakenBy != TakenByOperator:
-			return refuse(RefusedBusy, "this machine is about to reboot: it holds a slot of group %s", h.Group)
+// checkWindows applies the windows and the blackouts of the groups.
+func (h *hearing) checkWindows() {
+	for _, group := range h.groups {
+		closed, isKnown := h.windows[group.name]
+		if !isKnown {
+			closed = group.Schedule.Closed(h.now)
+			h.windows[group.name] = closed
+		}
+		if closed != nil {
+			h.addForAll(group, new(*closed))
 		}
 	}
-	return nil
 }
 
-// refusesFull applies the limit of a group. where begins the reason.
-func (p *Policy) refusesFull(where string, down *usage, want *Record) error {
-	limit := p.MaxOr(DefaultMax)
-	if len(down.names) < limit {
+// Closed returns a refusal while the windows and blackouts forbid reboots, and otherwise nil. Its text stays the same until they open.
+func (s *Schedule) Closed(now time.Time) *RefusedError {
+	if len(s.Windows)+len(s.Blackouts) == 0 {
 		return nil
 	}
-	why := "every slot is taken: by " + down.names.String() + down.toForget.howToForget()
-	if limit == 0 {
-		why = "the group's limit is 0"
+	v := s.At(now)
+	if v.Open {
+		return nil
 	}
-	return &RefusedError{
-		Kind: RefusedFull, Why: where + why, Holders: down.records, Max: limit,
-		InvolvesDefaultLock: want.listing != nil || involvesDefaultLock(down.records),
-	}
-}
 
-// refusesZone applies the zone limits of a group or of the cluster.
-func (p *Policy) refusesZone(what string, down *usage, zone string) error {
-	in, others := down.zones[zone], len(down.zones)
-	if len(in) > 0 {
-		others--
+	refused := &RefusedError{Kind: RefusedClosed, Until: v.Next, window: v.Cause}
+	if v.Opens != "" {
+		refused.window += "; opens " + v.Opens
 	}
-	switch {
-	case p.PerZone > 0 && len(in) >= p.PerZone:
-		return refuse(RefusedZone, "%d machines of the %s hold a slot in zone %q, at most %d may: %s%s",
-			len(in), what, zone, p.PerZone, in, down.toForgetIn[zone].howToForget())
-	case p.Zones > 0 && others >= p.Zones:
-		return refuse(RefusedZone, "machines of the %s hold slots in %d other zones, at most %d may be down at once: %s%s",
-			what, others, p.Zones, down.names, down.toForgetOutside(zone).howToForget())
-	}
-	return nil
-}
-
-// Turn returns why it is not want's turn, or nil if it is. It applies the [Schedule], and [Rules.Refuses] to the
-// holders and to those machines ahead in the queue that could get a slot now. While another
-// machine ahead waits for its zone, machines of other zones pass it.
-//
-// So a machine can wait although slots become free: see "Look up the reason" in
-// docs/guides/no-reboot.md.
-func (r *Rules) Turn(holders, ahead []Record, want Record, now time.Time) error {
-	return r.Turns(holders, now).turnOf(ahead, &want)
-}
-
-func (t *Turns) turnOf(ahead []Record, want *Record) error {
-	for i := range ahead {
-		if ahead[i].key() != want.key() { // the machine's own old entry does not count
-			_, _ = t.Next(&ahead[i])
-		}
-	}
-	_, refused := t.Next(want)
+	refused.Why = refused.Reason().String()
 	return refused
 }
 
-// nameList has the names of machines.
-type nameList []string
-
-const maxNamesShown = 5
-
-func (c nameList) String() string { return line.Few(c, ", ", maxNamesShown) }
-
-// Turns applies [Rules.Turn] to the machines of a group's queue, in queue order. The time
-// for each machine does not depend on the length of the queue.
-type Turns struct {
-	rules   *Rules
-	now     time.Time
-	holders *downCounts
-	then    *downCounts      // the holders, and the machines ahead that could get a slot now
-	first   nameList         // the machines ahead that could get a slot now
-	known   map[slotKey]bool // the holders and the machines ahead
-	timing  *timing
-
-	earliest  map[stageScope]*Record // a machine of the earliest stage among those that are down, ahead or awaited
-	postponed map[stageScope]*Record // like earliest, of the machines whose reboots wait for a scheduled rollout
-	unhealthy map[string]*Record     // by group: a machine of the earliest stage among those that are not healthy
-	lost      map[groupStage]*Record // of the machines that do not respond, the one that has rebooted last, at PhaseSince
-	canaries  canaries               // of the queue's group
-}
-
-// Turns starts at the front of a queue, with the machines of all groups that are down.
-func (r *Rules) Turns(holders []Record, now time.Time) *Turns {
-	t := &Turns{
-		rules: r, now: now, holders: newDownCounts(holders), then: newDownCounts(holders),
-		earliest: map[stageScope]*Record{}, postponed: map[stageScope]*Record{},
-		unhealthy: map[string]*Record{}, lost: map[groupStage]*Record{},
-		known: map[slotKey]bool{}, timing: r.at(now),
-	}
-	for i := range holders {
-		if !holders[i].isUnhealthy() { // its status tells later stages more
-			t.pass(&holders[i])
-		}
-	}
-	return t
-}
-
-// Next decides on the next machine of the queue. leftOver is true if the machine holds a
-// slot or was in the queue before: such an entry is not checked and holds up nobody.
-func (t *Turns) Next(want *Record) (leftOver bool, refused error) {
-	if t.known[want.key()] {
-		return true, nil
-	}
-	refused = refusesLocked(t.holders.slots[want.ID], want)
-	if refused == nil {
-		refused = t.timing.refuses(t.holders, want)
-	}
-	if refused == nil {
-		refused = t.refusesStage(want)
-	}
-	switch {
-	case refused != nil:
-	case len(t.first) > 0 && t.Refuses(want) != nil:
-		refused = refuse(RefusedQueue, "next is %s", t.first)
-	default:
-		t.then.add(want)
-		if t.then.isFailing(want) {
-			for _, view := range t.then.forFailing {
-				view.add(want)
+// checkPauseBetween keeps all machines up for some time after each return. For a restart, the longer pause of its two groups
+// follows a return in either.
+func (h *hearing) checkPauseBetween() {
+	var pause time.Duration
+	var last time.Time
+	for _, group := range h.groups {
+		pause = max(pause, time.Duration(group.Schedule.PauseBetweenSeconds)*time.Second)
+		for _, returned := range group.Standing.Returned {
+			if returned.After(last) {
+				last = returned
 			}
 		}
-		t.first = append(t.first, want.Name())
 	}
-	t.pass(want)
-	return false, refused
+
+	until := h.notInFuture(last).Add(pause)
+	if h.now.Before(until) {
+		refused := refuse(RefusedTooSoon, "the group waits %v between machines, until %s", human.Duration(pause), human.Time(until.UTC()))
+		refused.Until = until
+		h.addForAll(h.groups[len(h.groups)-1], refused)
+	}
 }
 
-// Refuses is [Rules.Refuses] with the holders and the machines ahead that could get a
-// slot now.
-func (t *Turns) Refuses(want *Record) error { return t.rules.refuses(t.then, want) }
-
-func (t *Turns) pass(r *Record) {
-	if !r.IsAbsent() {
-		t.known[r.key()] = true
+// notInFuture corrects a time that a machine has written whose clock is ahead.
+func (h *hearing) notInFuture(written time.Time) time.Time {
+	if written.After(h.now) {
+		return h.now
 	}
-	if r.Failed != "" {
-		t.awaitHealth(r)
-	}
-	t.Await(r)
+	return written
 }
 
-// slotKey names the slot that a record holds or waits for. Clones share it.
-type slotKey struct{ group, id string }
+// checkDefaultLock keeps the agent of a locked machine from rebooting it, as a lock in its own group does. Otherwise the locked
+// machine would be the only one of a full group that may go down. Commands do not queue, so the holder of the lock can use them.
+func (h *hearing) checkDefaultLock() {
+	if h.want.isRestart() {
+		return
+	}
+	for _, own := range h.counts.slots[h.want.ID] {
+		if own.listing != nil && own.Identity().Is(h.want.Identity()) {
+			h.addBusy(own, "this machine is locked in group %s; %s", own.Group, own.HowToRelease())
+		}
+	}
+}
 
-func (r *Record) key() slotKey { return slotKey{r.Group, r.ID} }
+// checkOwnSlots keeps a restart and a reboot of one machine apart. A machine that is back from its reboot, or has failed, may
+// restart units, which may repair it. So may one whose slot an operator has taken.
+func (h *hearing) checkOwnSlots() {
+	for _, own := range h.counts.slots[h.want.ID] {
+		if !own.mayShareHost(h.want.Identity()) || own.isRestart() == h.want.isRestart() {
+			continue
+		}
+
+		restart := cmp.Or(own.Reason, "restart")
+		switch {
+		case own.IsFailedRestart():
+			h.addBusy(own, "the %s on this machine has failed: %s; restart it again or, %s", restart, own.Failed, own.HowToRelease())
+		case own.isRestart():
+			h.addBusy(own, "the %s on this machine is not over", restart)
+		case own.isGoingDown() && own.TakenBy != TakenByOperator:
+			h.addBusy(own, "this machine is about to reboot: it holds a slot of group %s", own.Group)
+		}
+	}
+}
+
+func (h *hearing) addBusy(own *Record, why string, args ...any) {
+	refused := refuse(RefusedBusy, why, args...)
+	refused.WaitsFor = []*Obstacle{own.Obstacle()}
+	h.add(refused)
+}
+
+// checkMembers prevents two members of the store from being down at once.
+func (h *hearing) checkMembers() {
+	if h.want.Member == "" {
+		return
+	}
+
+	for _, other := range h.counts.members {
+		hasOwnName := other.Hostname != "" && SameHost(other.Hostname, h.want.Hostname)
+		isHere := other.ID == h.want.ID || hasOwnName
+		if isHere && other.Member == h.want.Member {
+			continue
+		}
+
+		// A restart passes a failed one, or nothing could restart a dead member. Each restart checks the quorum while it holds
+		// its slot, and counts the members of other slots as down.
+		isFailedRestart := other.Slot != nil && other.Slot.IsFailedRestart()
+		if isFailedRestart && h.want.isRestart() {
+			continue
+		}
+
+		refused := refuse(RefusedMember, "%s also runs a member of the store and holds a slot", other.Name())
+		if other.IsAbsent() {
+			refused = refuse(RefusedMember, "%s also runs a member of the store and is %s%s", other.Name(), other.Cause, other.howToForget())
+		}
+		refused.WaitsFor = []*Obstacle{other}
+		h.add(refused)
+	}
+}
+
+// checkGap refuses while the limits would depend on statuses that may be out of date: see [afterGap].
+func (h *hearing) checkGap() {
+	if h.facts.isStale {
+		h.add(refuse(RefusedQueue, "the store was away, full or restored, so the other machines get %v to report their health", human.Duration(afterGap)))
+	}
+}
+
+// checkQueue leaves room for the machines ahead that may go now. One that waits for its zone does not hold up those of other
+// zones. So a machine can wait although slots become free: see "Look up the reason" in docs/guides/no-reboot.md.
+func (h *hearing) checkQueue() {
+	if len(h.verdict) > 0 || len(h.going.machines) == 0 {
+		return
+	}
+
+	afterThem := *h
+	afterThem.counts = h.soon.viewFor(h.want)
+	afterThem.checkMembers()
+	afterThem.checkLimits()
+	if len(afterThem.verdict) == 0 {
+		return
+	}
+
+	refused, limit := refuse(RefusedQueue, "next is %s", h.going.names), afterThem.verdict[0]
+	refused.WaitsFor, refused.stopsQueue, refused.alsoRefuses = h.going.machines, limit.stopsQueue, limit.alsoRefuses
+	h.add(refused)
+}

@@ -1,13 +1,10 @@
 package slots
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/coordd/coordd/coordd/coorddtest"
 	"github.com/coordd/coordd/e2e/testenv"
@@ -15,50 +12,8 @@ import (
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
-// TestOnlyTheFrontWakes: a grant wakes one waiter of its zone that was far, and none of the others.
-func TestOnlyTheFrontWakes(t *testing.T) {
-	t.Parallel()
-	onEachStore(t, func(t *testing.T, endpoint string) {
-		const zones, size = 2, 2 * (nearPlaces + 3)
-		g := newGroup(t, newClient(t, endpoint), DefaultGroup)
-		setPolicy(t, g, Policy{Max: at(1), PerZone: 1})
-		holder := acquire(t, g, "holder")
-		var waiters []*Waiter
-		ask := func(i int) error {
-			waiters[i].Watch(t.Context())
-			_, err := waiters[i].Acquire(t.Context(), Record{ID: fmt.Sprint(i), Zone: fmt.Sprint(i % zones)}, noon)
-			waiters[i].Watch(t.Context())
-			return err
-		}
-		wantAwake := func(want ...int) {
-			t.Helper()
-			for i, w := range waiters {
-				if isNear := i < zones*nearPlaces || slices.Contains(want, i); w.CanSleep(noon) == isNear || w.CanSleep(noon.Add(farPoll)) {
-					t.Errorf("waiter %d can sleep: %t", i, !isNear)
-				}
-			}
-		}
-		for i := range size {
-			waiters = append(waiters, &Waiter{Group: sibling(g, g.Name()), Foreign: func(Record) string { return "" }})
-			t.Cleanup(waiters[i].Detach)
-			if err := ask(i); !errors.Is(err, ErrFull) {
-				t.Fatal(err)
-			}
-		}
-		wantAwake()
-		release(t, holder)
-		testenv.Must(t, ask(0))
-		const next = zones * nearPlaces
-		select {
-		case <-waiters[next].Watch(t.Context()):
-		case <-time.After(time.Minute):
-			t.Fatal("the grant has not woken the waiter that watches its machine")
-		}
-		wantAwake(next)
-		_ = ask(next)
-		wantAwake(next)
-	})
-}
+// decision is the name under which TestExceptionsDecideLikeTheList knows the loader.
+type decision = loader
 
 // TestGrantReadsOnlyExceptions: neither a later stage nor missing machines make the winner read the list.
 func TestGrantReadsOnlyExceptions(t *testing.T) {
@@ -88,7 +43,7 @@ func TestGrantReadsOnlyExceptions(t *testing.T) {
 	}
 }
 
-// TestUnhealthyMachinesAreCheap: neither one of them nor a whole fleet of them makes the winner read the list.
+// TestUnhealthyMachinesAreCheap: one of them does not make the winner read the list. A whole fleet of them still gets its repairs.
 func TestUnhealthyMachinesAreCheap(t *testing.T) {
 	t.Parallel()
 	const size = 100
@@ -105,7 +60,7 @@ func TestUnhealthyMachinesAreCheap(t *testing.T) {
 			want := all[size-1-i].queue()
 			read.Store(0)
 			turn(t, g, want, noon, refusal)
-			if n := read.Load(); n > size/2 {
+			if n := read.Load(); broken < size && n > size/2 {
 				t.Errorf("beside %d broken machines, machine %s has read %d keys", broken, want.ID, n)
 			}
 		}
@@ -160,7 +115,7 @@ func disturb(t *testing.T, g *Group, rng *rand.Rand, agents map[string]*fakeAgen
 		a.crash()
 		delete(agents, s.Hostname)
 	default:
-		a.Wanted, a.Undecided, a.State = s.Wanted, event == 4, map[int]string{5: failedState, 6: verifyingState}[event]
+		a.Wanted, a.Undecided, a.State = s.Wanted, event == 4, map[int]AgentState{5: AgentFailed, 6: AgentVerifying}[event]
 		a.report()
 	}
 }

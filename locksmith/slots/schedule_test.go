@@ -48,7 +48,7 @@ func TestScheduleTexts(t *testing.T) {
 		got := s.At(friday).Why
 		if err := s.Check(); err != nil {
 			got = err.Error()
-			if !errors.Is(err, ErrPolicy) || !errors.Is(s.Refuses(friday), ErrRefused) {
+			if !errors.Is(err, ErrPolicy) || s.Closed(friday) == nil {
 				t.Errorf("%q is no ErrPolicy, or does not refuse: %v", text, err)
 			}
 		}
@@ -115,7 +115,7 @@ func refusalOf(t *testing.T, err error) Refusal {
 }
 
 // tryTurn queues a machine and asks for its slot. It returns why it gets none.
-func tryTurn(t *testing.T, g *Group, want Record, now time.Time) Refusal {
+func tryTurn(t *testing.T, g *Group, want Request, now time.Time) Refusal {
 	t.Helper()
 	if err := g.Enqueue(t.Context(), clientv3.NoLease, want); err != nil {
 		t.Fatal(err)
@@ -135,20 +135,20 @@ func testScheduleBinds(t *testing.T, g *Group) {
 	}
 	g.DryRun()
 	for by, want := range map[string]Refusal{"fleetlock": RefusedClosed, TakenByOperator: "", TakenByAgent: ""} {
-		if _, err := g.Acquire(t.Context(), Record{ID: "a", TakenBy: by}); refusalOf(t, err) != want {
+		if _, err := g.Acquire(t.Context(), Request{ID: "a", TakenBy: by}); refusalOf(t, err) != want {
 			t.Errorf("%s, without the queue: %v, want %q", by, err, want)
 		}
 	}
 	g = newGroup(t, g.client, g.group)
-	restart := Record{ID: "a", TakenBy: TakenByRestart, Home: g.group}
-	if reboot, restart := tryTurn(t, g, Record{ID: "a", TakenBy: TakenByAgent}, time.Now()), tryTurn(t, unit, restart, time.Now()); reboot != RefusedClosed || restart != RefusedClosed {
+	restart := Request{ID: "a", TakenBy: TakenByRestart, Home: g.group}
+	if reboot, restart := tryTurn(t, g, Request{ID: "a", TakenBy: TakenByAgent}, time.Now()), tryTurn(t, unit, restart, time.Now()); reboot != RefusedClosed || restart != RefusedClosed {
 		t.Errorf("an agent: %q; a restart: %q", reboot, restart)
 	}
-	if got := tryTurn(t, unit, Record{ID: "b", TakenBy: TakenByRestart, Home: "another"}, time.Now()); got != "" {
+	if got := tryTurn(t, unit, Request{ID: "b", TakenBy: TakenByRestart, Home: "another"}, time.Now()); got != "" {
 		t.Errorf("a restart of another group, behind one that has to wait: %q", got)
 	}
 	putOnHold(t, g, "a", time.Now())
-	if _, err := g.Acquire(t.Context(), Record{ID: "a", TakenBy: TakenByOperator}); refusalOf(t, err) != RefusedOnHold || tryTurn(t, unit, restart, time.Now()) != RefusedOnHold {
+	if _, err := g.Acquire(t.Context(), Request{ID: "a", TakenBy: TakenByOperator}); refusalOf(t, err) != RefusedOnHold || tryTurn(t, unit, restart, time.Now()) != RefusedOnHold {
 		t.Errorf("an operator or a restart passes a hold: %v", err)
 	}
 }
@@ -160,10 +160,10 @@ func testHoldInQueue(t *testing.T, g *Group) {
 	}
 	putOnHold(t, g, "held", now)
 	for _, c := range []struct {
-		want    Record
+		want    Request
 		after   time.Duration
 		refusal Refusal
-	}{{Record{ID: "held"}, 0, RefusedOnHold}, {Record{ID: "later", Stage: 1}, 0, RefusedStage}, {Record{ID: "other"}, 0, ""}, {Record{ID: "held"}, time.Hour, ""}} {
+	}{{Request{ID: "held"}, 0, RefusedOnHold}, {Request{ID: "later", Stage: 1}, 0, RefusedStage}, {Request{ID: "other"}, 0, ""}, {Request{ID: "held"}, time.Hour, ""}} {
 		if got := tryTurn(t, g, c.want, now.Add(c.after)); got != c.refusal {
 			t.Errorf("%s after %v: %q, want %q", c.want.ID, c.after, got, c.refusal)
 		}
@@ -184,7 +184,7 @@ func testPauseBetween(t *testing.T, g *Group) {
 		if _, err := g.client.Delete(t.Context(), g.standingKey()); err != nil {
 			t.Fatal(err)
 		}
-		slot, err := g.Acquire(t.Context(), Record{ID: "a", TakenBy: c.by})
+		slot, err := g.Acquire(t.Context(), Request{ID: "a", TakenBy: c.by})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -193,12 +193,12 @@ func testPauseBetween(t *testing.T, g *Group) {
 		}
 		next := newGroup(t, g.client, g.group)
 		next.DryRun()
-		if _, err := next.Acquire(t.Context(), Record{ID: "b"}); refusalOf(t, err) != c.want {
+		if _, err := next.Acquire(t.Context(), Request{ID: "b"}); refusalOf(t, err) != c.want {
 			t.Errorf("after a slot of %s: %v, want %q", c.by, err, c.want)
 		}
 	}
 	g = newGroup(t, g.client, g.group)
-	if soon, later := tryTurn(t, g, Record{ID: "b"}, time.Now()), tryTurn(t, g, Record{ID: "b"}, time.Now().Add(time.Hour)); soon != RefusedTooSoon || later != "" {
+	if soon, later := tryTurn(t, g, Request{ID: "b"}, time.Now()), tryTurn(t, g, Request{ID: "b"}, time.Now().Add(time.Hour)); soon != RefusedTooSoon || later != "" {
 		t.Errorf("at once: %q; after the pause: %q", soon, later)
 	}
 	if slot, err := g.Find(t.Context(), "b"); err != nil || slot.Paused(t.Context()) != nil {
@@ -238,7 +238,7 @@ func testHoldsEnd(t *testing.T, g *Group) {
 
 func testScheduleIsCompared(t *testing.T, g *Group) {
 	slow := newClient(t, g.client.Endpoints()[0], beforeCommit(func() { putOnHold(t, g, "a", time.Now()) }))
-	if _, err := newGroup(t, slow, g.group).Acquire(t.Context(), Record{ID: "a"}); refusalOf(t, err) != RefusedOnHold {
+	if _, err := newGroup(t, slow, g.group).Acquire(t.Context(), Request{ID: "a"}); refusalOf(t, err) != RefusedOnHold {
 		t.Errorf("a hold between the decision and the commit: %v", err)
 	}
 }
@@ -254,7 +254,7 @@ func testScheduleKeys(t *testing.T, g *Group) {
 	if _, err := g.client.Put(t.Context(), g.scheduleKey(), `{"of_a_newer_release":1}`); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.Acquire(t.Context(), Record{ID: "a"}); !strings.Contains(fmt.Sprint(err), "newer version") {
+	if _, err := g.Acquire(t.Context(), Request{ID: "a"}); !strings.Contains(fmt.Sprint(err), "newer version") {
 		t.Errorf("an unknown field: %v", err)
 	}
 }

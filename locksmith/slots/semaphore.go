@@ -92,32 +92,33 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 	if err := (&Policy{Max: &to.Max}).Check(true); err != nil {
 		return 0, err.Error(), nil
 	}
-	t, d := g.begin(ctx, "swap semaphore"), &decision{group: g, want: Record{Group: g.group}}
+	t := g.begin(ctx, "swap semaphore")
 	err = t.change(func() (ops []clientv3.Op, err error) {
 		if t.ambiguous != nil { // a second swap would undo later changes by others
 			return nil, t.ambiguous
 		}
-		d.joining = nil
-		v, err := d.view(t, g.lastEvent())
+
+		l := g.newLoader(Request{}, direct)
+		v, err := l.readBase(t, g.lastEvent())
 		if err != nil {
 			return nil, err
 		}
 		t.class = to.classAfter(v.group(g.group))
-		d.joining = g.joining(v, to, time.Now())
-		if t.class == startWrite {
-			if err := d.locateLocks(t, v); err != nil {
+		if l.asking = g.joining(v, to, time.Now()); len(l.asking) > 0 {
+			if err := l.locateLocks(t, v); err != nil {
 				return nil, err
 			}
-			if err := d.addList(g.begin(ctx, t.what), v); err != nil {
+			if err := l.addList(t, v); err != nil {
 				return nil, err
 			}
 		}
+
 		t.requireCurrent(v)
 		t.require(clientv3.Compare(clientv3.ModRevision(g.historyPrefix()), "<", v.Revision+1).WithPrefix())
 		changed = v.modified
 		if index != 0 && index != changed {
 			refusal = fmt.Sprintf("[%d != %d]", index, changed)
-		} else if ops, err = g.swap(v, to, d.joining, time.Now()); err != nil {
+		} else if ops, err = g.swap(v, to, l.asking, time.Now()); err != nil {
 			refusal = err.Error()
 		}
 		return ops, nil
@@ -159,13 +160,13 @@ func parseSemaphore(value string) (s semaphore, err error) {
 	return s, nil
 }
 
-// joining returns the records of the machines that get a slot when the group changes from v.
-func (g *Group) joining(v *Snapshot, to semaphore, now time.Time) (asking []Record) {
+// joining returns the requests of the machines that get a slot when the group changes from v.
+func (g *Group) joining(v *Snapshot, to semaphore, now time.Time) (asking []Request) {
 	for _, id := range to.Holders {
 		if _, holds := HolderOf(v.group(g.group).Holders, id); holds {
 			continue
 		}
-		want := Record{ID: id, Group: g.group, TakenBy: takenByV2, Reason: "taken through the v2 API", Phase: Held, Since: now.UTC(), PhaseSince: now.UTC()}
+		want := Request{ID: id, Group: g.group, TakenBy: takenByV2, Reason: "taken through the v2 API", Since: now.UTC()}
 		v.nameMember(&want)
 		asking = append(asking, want)
 	}
@@ -174,35 +175,39 @@ func (g *Group) joining(v *Snapshot, to semaphore, now time.Time) (asking []Reco
 
 // swap returns the writes that change the group from v. Machines that stay keep their records. Those that
 // are joining get their slots by the rules of [Group.Acquire].
-func (g *Group) swap(v *Snapshot, to semaphore, joining []Record, now time.Time) (ops []clientv3.Op, refused error) {
-	own, rules := v.group(g.group), v.Rules(g.group)
-	rules.Group.Max = &to.Max
-	if to.Free < 0 {
-		rules.Group.Max = new(max(to.Max, len(to.Holders)))
-	}
-	var down []Record
-	isBack := false
-	for _, r := range v.Down() {
-		if r.Group != g.group || r.IsAbsent() || slices.Contains(to.Holders, r.ID) {
-			down = append(down, r)
+func (g *Group) swap(v *Snapshot, to semaphore, joining []Request, now time.Time) (ops []clientv3.Op, refused error) {
+	own := v.group(g.group)
+	var terms []clientv3.Op
+	for _, r := range own.Holders {
+		if slices.Contains(to.Holders, r.ID) {
 			continue
 		}
 		ops = append(append(ops, g.deleteHolder(r)...), g.putRecordEvent(r, Unlocked, takenByV2, "released through the v2 API", now))
-		isBack = isBack || r.reportsNoReturn()
+		if r.reportsNoReturn() {
+			terms = g.putReturn(own.Terms, 0, now)
+		}
 	}
-	var terms []clientv3.Op
-	if isBack {
-		terms = g.putReturn(own.Terms, 0, now)
+
+	// The machines that join are judged without those that leave, and under the new limit.
+	facts := v.Facts(g.group).Without(func(o *Obstacle) bool {
+		isHolder := o.Slot != nil && o.Group == g.group
+		return isHolder && !slices.Contains(to.Holders, o.ID)
+	})
+	facts.Group.Max = &to.Max
+	if to.Free < 0 {
+		facts.Group.Max = new(max(to.Max, len(to.Holders)))
 	}
 	for _, want := range joining {
 		if err := want.Check(); err != nil {
 			return nil, err
 		}
-		if err := rules.at(now).refuses(newDownCounts(down), &want); err != nil {
-			return nil, err
+		if verdict := facts.Turns(now).judge(&want, direct); verdict != nil {
+			return nil, verdict.Err()
 		}
-		down, ops = append(down, want), append(ops, g.grants(want)...)
+		slot := want.granted(now)
+		facts.Down, ops = append(facts.Down, slot.Obstacle()), append(ops, g.grants(slot)...)
 	}
+
 	if len(ops) > 2*maxSwapped {
 		return nil, refuse(RefusedQueue, "%d slots change at once, at most %d may", len(ops)/2, maxSwapped)
 	}

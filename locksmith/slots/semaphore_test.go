@@ -93,7 +93,7 @@ func TestEachSeesTheOther(t *testing.T) {
 	if s, index := read(t, l); s.Free != 1 || s.Max != 1 || s.Holders == nil || index != 1 {
 		t.Errorf("the first semaphore is %+v at index %d, want 1 of 1 slots free at index 1", s, index)
 	}
-	slot, err := ours.Acquire(t.Context(), Record{ID: "new"})
+	slot, err := ours.Acquire(t.Context(), Request{ID: "new"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestEachSeesTheOther(t *testing.T) {
 	if err := oldLock(t.Context(), l, "old"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ours.Acquire(t.Context(), Record{ID: "new"}); !errors.Is(err, ErrFull) {
+	if _, err := ours.Acquire(t.Context(), Request{ID: "new"}); !errors.Is(err, ErrFull) {
 		t.Errorf("a new client's Acquire in a full group returned %v, want ErrFull", err)
 	}
 	if s, err := ours.Find(t.Context(), "old"); err != nil || s.Record.TakenBy != takenByV2 {
@@ -133,7 +133,7 @@ func TestStaleSwaps(t *testing.T) {
 		change func() error
 	}{
 		{"limit", func() error { _, err := ours.SetMax(t.Context(), two); return err }},
-		{"taken", func() (err error) { slot, err = ours.Acquire(t.Context(), Record{ID: "new"}); return err }},
+		{"taken", func() (err error) { slot, err = ours.Acquire(t.Context(), Request{ID: "new"}); return err }},
 		{"released", func() error { return slot.Release(t.Context()) }},
 		{"paused", func() error { return ours.Pause(t.Context(), Pause{By: "me", Since: time.Now()}) }},
 	} {
@@ -180,7 +180,7 @@ func TestOrderOfHolders(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, id := range want {
-		if _, err := ours.Acquire(t.Context(), Record{ID: id}); err != nil {
+		if _, err := ours.Acquire(t.Context(), Request{ID: id}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -193,7 +193,7 @@ func TestOrderOfHolders(t *testing.T) {
 // a semaphore from etcd.
 func TestManyChanges(t *testing.T) {
 	l, ours := newSemaphores(t)
-	if _, err := ours.Acquire(t.Context(), Record{ID: "z"}); err != nil {
+	if _, err := ours.Acquire(t.Context(), Request{ID: "z"}); err != nil {
 		t.Fatal(err)
 	}
 	for _, to := range []semaphore{
@@ -282,7 +282,7 @@ func TestBothAtOnce(t *testing.T) {
 		})
 		running.Go(func() {
 			for n := 0; n < 5 && ctx.Err() == nil; {
-				slot, err := ours.Acquire(ctx, Record{ID: fmt.Sprint("new", i)})
+				slot, err := ours.Acquire(ctx, Request{ID: fmt.Sprint("new", i)})
 				if err != nil {
 					continue
 				}

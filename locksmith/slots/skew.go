@@ -16,9 +16,8 @@ type skewCorrector struct {
 	returns, holders map[time.Time]time.Time
 }
 
-// correct converts the timestamps of a group that decide on grants. It changes those of the holders in
-// place, and returns those of the returns, because the standing may be written back.
-func (w *skewCorrector) correct(g *GroupView, now time.Time) (returned map[int]time.Time) {
+// correct converts the timestamps of a group that decide on grants, in place. The view must not be written back afterwards.
+func (w *skewCorrector) correct(g *GroupView, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	convert := w.converter(&w.holders, now)
@@ -28,11 +27,11 @@ func (w *skewCorrector) correct(g *GroupView, now time.Time) (returned map[int]t
 			*undone = convert(*undone)
 		}
 	}
-	return w.convertReturns(g, now)
+	g.Standing.Returned = w.convertReturns(g, now)
 }
 
-// correctReturns is correct after a read without the holders. Those that it has missed will count from a later read.
-func (w *skewCorrector) correctReturns(g *GroupView, now time.Time) {
+// noteReturns remembers when the returns of a group were first seen, and changes nothing. New holders count from a later read.
+func (w *skewCorrector) noteReturns(g *GroupView, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.convertReturns(g, now)

@@ -41,7 +41,7 @@ func newGroup(t *testing.T, c *clientv3.Client, name string) *Group {
 
 func acquire(t *testing.T, g *Group, id string) *Slot {
 	t.Helper()
-	s, err := g.Acquire(t.Context(), Record{ID: id, BootID: "boot-1"})
+	s, err := g.Acquire(t.Context(), Request{ID: id, BootID: "boot-1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,9 +69,9 @@ func testSlotsOn(t *testing.T, endpoint string) {
 
 func testDefault(t *testing.T, g *Group) {
 	s := acquire(t, g, "a")
-	_, err := g.Acquire(t.Context(), Record{ID: "b"})
+	_, err := g.Acquire(t.Context(), Request{ID: "b"})
 	full, ok := errors.AsType[*RefusedError](err)
-	if !ok || !errors.Is(err, ErrFull) || len(full.Holders) != 1 || full.Max != 1 {
+	if !ok || !errors.Is(err, ErrFull) || len(full.WaitsFor) != 1 || full.Max != 1 {
 		t.Fatalf("a second Acquire returned %v, want 1 held of at most 1", err)
 	}
 	state, err := g.State(t.Context())
@@ -192,7 +192,7 @@ func testMax(t *testing.T, g *Group) {
 	if err := a.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.Acquire(t.Context(), Record{ID: "c"}); !errors.Is(err, ErrFull) {
+	if _, err := g.Acquire(t.Context(), Request{ID: "c"}); !errors.Is(err, ErrFull) {
 		t.Errorf("Acquire above the new limit returned %v, want ErrFull", err)
 	}
 }
@@ -233,7 +233,7 @@ func testNames(t *testing.T, g *Group) {
 		if _, err := NewGroup(g.client, DefaultPrefix, name); !errors.Is(err, ErrName) {
 			t.Errorf("group %q: %v, want ErrName", name, err)
 		}
-		if _, err := g.Acquire(t.Context(), Record{ID: name}); !errors.Is(err, ErrName) {
+		if _, err := g.Acquire(t.Context(), Request{ID: name}); !errors.Is(err, ErrName) {
 			t.Errorf("machine %q: %v, want ErrName", name, err)
 		}
 	}
@@ -310,7 +310,7 @@ func TestUnreachable(t *testing.T) {
 	g := newGroup(t, newClient(t, "http://127.0.0.1:1" /* no server listens there */), "nowhere")
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if _, err := g.Acquire(ctx, Record{ID: "a"}); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := g.Acquire(ctx, Request{ID: "a"}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Acquire returned %v, want DeadlineExceeded", err)
 	}
 	for err := range g.Watch(ctx) {

@@ -101,7 +101,7 @@ func takeAndRelease(t *testing.T, g *Group, id string) error {
 		if err != nil {
 			return err
 		}
-		s, err := g.Acquire(t.Context(), Record{ID: id, BootID: "boot-1"})
+		s, err := g.Acquire(t.Context(), Request{ID: id, BootID: "boot-1"})
 		if errors.Is(err, ErrFull) {
 			continue
 		}

@@ -56,7 +56,7 @@ func testRolloutsOnlyKey(t *testing.T, g *Group) {
 // updating returns the slot of machine a, which installs packages.
 func updating(t *testing.T, g *Group) *Slot {
 	t.Helper()
-	s := grant(t, g, Record{ID: "a", Hostname: "a", TakenBy: TakenByAgent})
+	s := grant(t, g, Request{ID: "a", Hostname: "a", TakenBy: TakenByAgent})
 	testenv.Must(t, errors.Join(s.SetPhase(t.Context(), Draining, "1", ""), s.SetPhase(t.Context(), Updating, "1", "")))
 	return s
 }
@@ -80,7 +80,7 @@ func testUpdateFailure(t *testing.T, g *Group) {
 
 // The machine has updated with an earlier slot, which an operator has released.
 func testUpdateAfterFailedReturn(t *testing.T, g *Group) {
-	ctx, s := t.Context(), grant(t, g, Record{ID: "a", TakenBy: TakenByAgent})
+	ctx, s := t.Context(), grant(t, g, Request{ID: "a", TakenBy: TakenByAgent})
 	testenv.Must(t, errors.Join(s.SetPhase(ctx, Back, "2", ""), s.SetPhase(ctx, Verifying, "2", ""), s.Fail(ctx, "503", noon)))
 	testenv.Must(t, errors.Join(s.Redo(ctx), s.SetPhase(ctx, Draining, "2", ""), s.SetPhase(ctx, Updating, "2", "")))
 }
@@ -98,7 +98,7 @@ func testRestartDuringUpdate(t *testing.T, g *Group) {
 }
 
 func testUpdateAndDeadHolder(t *testing.T, g *Group) {
-	s, next := updating(t, g), enqueue(t, g, Record{ID: "b"})
+	s, next := updating(t, g), enqueue(t, g, Request{ID: "b"})
 	later := recordOf(t, s).PhaseSince.Add(24 * time.Hour)
 	for _, policy := range []DeadHolder{ReleaseIfAbsent, ReleaseAfter} {
 		setPolicy(t, g, Policy{DeadHolder: policy, DeadAfterSeconds: 60})

@@ -38,10 +38,10 @@ func crowded(holders map[string]Record, limit, perZone int) string {
 
 func TestCrowded(t *testing.T) {
 	for want, holders := range map[string]map[string]Record{
-		"":        {"a": {Zone: "1"}, "b": {Zone: "2", Member: "m"}},
-		"fleet":   {"a": {Zone: "1"}, "b": {Zone: "2"}, "c": {Zone: "3"}},
-		"zone 1":  {"a": {Zone: "1"}, "b": {Zone: "1"}},
-		"members": {"a": {Zone: "1", Member: "m"}, "b": {Zone: "2", Member: "n"}},
+		"":        {"a": {Request: Request{Zone: "1"}}, "b": {Request: Request{Zone: "2", Member: "m"}}},
+		"fleet":   {"a": {Request: Request{Zone: "1"}}, "b": {Request: Request{Zone: "2"}}, "c": {Request: Request{Zone: "3"}}},
+		"zone 1":  {"a": {Request: Request{Zone: "1"}}, "b": {Request: Request{Zone: "1"}}},
+		"members": {"a": {Request: Request{Zone: "1", Member: "m"}}, "b": {Request: Request{Zone: "2", Member: "n"}}},
 	} {
 		if got := crowded(holders, 2, 1); got != want {
 			t.Errorf("crowded(%v) = %q, want %q", holders, got, want)
@@ -69,7 +69,7 @@ func TestStressRules(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range machines {
 		own := NewFleet(newClient(t, endpoint), "stress")
-		want := Record{ID: fmt.Sprint("machine-", i), Zone: fmt.Sprint(i % 4), Priority: i % 2}
+		want := Request{ID: fmt.Sprint("machine-", i), Zone: fmt.Sprint(i % 4), Priority: i % 2}
 		if i%3 == 0 {
 			want.Member = want.ID
 		}
@@ -95,7 +95,7 @@ func TestStressRules(t *testing.T) {
 }
 
 // queueAndRelease waits for its turn the way an agent does.
-func queueAndRelease(t *testing.T, g *Group, want Record) error {
+func queueAndRelease(t *testing.T, g *Group, want Request) error {
 	granted, err := g.client.Grant(t.Context(), 600)
 	if err != nil {
 		return err
@@ -145,11 +145,11 @@ func checkFleet(t *testing.T, client *clientv3.Client, limit, perZone int) (gran
 			case e.IsCreate():
 				grants++
 			}
-			var r Record
+			var r Request
 			if err := json.Unmarshal(e.Kv.Value, &r); err != nil {
 				t.Fatal(err)
 			}
-			holders[id] = r
+			holders[id] = Record{Request: r}
 			if rule := crowded(holders, limit, perZone); rule != "" {
 				t.Fatalf("revision %d exceeds the limit of %s: %v", e.Kv.ModRevision, rule, holders)
 			}

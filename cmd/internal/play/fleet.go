@@ -105,7 +105,7 @@ func (m *Machine) reboot(group *slots.Group) {
 
 // acquire waits for a slot.
 func (m *Machine) acquire(group *slots.Group, boot string) (slot *slots.Slot, err error) {
-	want := slots.Record{ID: m.Name, TakenBy: "playground", Reason: "a new kernel", BootID: boot, Since: time.Now(), PhaseSince: time.Now()}
+	want := slots.Request{ID: m.Name, TakenBy: "playground", Reason: "a new kernel", BootID: boot, Since: time.Now()}
 	ctx, cancel := context.WithCancel(m.p.ctx)
 	defer cancel()
 	for err = range group.Watch(ctx) {

@@ -270,7 +270,7 @@ func (a *Agent) waits(why ...reason.Reason) {
 
 // current returns the pipeline, with the request and the settings as they are now.
 func (a *Agent) current() *pipeline.Pipeline {
-	r := admission.Request{Record: a.Self, Way: rules.Trigger}
+	r := admission.Request{SlotRequest: a.Self, Way: rules.Trigger}
 	if a.requests.IsForRollout {
 		r.Way = rules.RolloutReboot
 		r.ForRollout = true

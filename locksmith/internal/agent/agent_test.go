@@ -162,11 +162,11 @@ func (m *simulated) Health(context.Context) (string, error) {
 	}
 	return "", nil
 }
-func (m *simulated) Silence(context.Context, slots.Record, string) error {
+func (m *simulated) Silence(context.Context, slots.Request, string) error {
 	m.silenced = true
 	return nil
 }
-func (m *simulated) Unsilence(context.Context, slots.Record, bool) error {
+func (m *simulated) Unsilence(context.Context, slots.Request, bool) error {
 	m.silenced = false
 	return nil
 }
@@ -217,7 +217,7 @@ func (w *world) restart() {
 	}
 	w.agent = New(Config{Units: w.units, Metrics: NewMetrics(prometheus.NewRegistry(), schedule), Setup: setup.Setup{
 		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts, Candidates: w.candidates,
-		Self: slots.Record{ID: cmp.Or(w.id, "m1"), Stage: w.stage, Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
+		Self: slots.Request{ID: cmp.Or(w.id, "m1"), Stage: w.stage, Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
 		Log:  slog.New(slog.DiscardHandler), StateDir: statedir.Dir(w.state),
 	}})
 }
@@ -318,7 +318,7 @@ func (w *world) waiting(want int) {
 
 func (w *world) take(id, takenBy string) *slots.Slot {
 	w.Helper()
-	s, err := w.group.Acquire(w.Context(), slots.Record{ID: id, BootID: "boot-0", TakenBy: takenBy, Reason: "on purpose"})
+	s, err := w.group.Acquire(w.Context(), slots.Request{ID: id, BootID: "boot-0", TakenBy: takenBy, Reason: "on purpose"})
 	if err != nil {
 		w.Fatal(err)
 	}

@@ -90,7 +90,7 @@ func (s *site) writeRollout(n int) {
 	s.forEach(n, func(i int) error {
 		r, why := recordOf(i), reason.List{{Code: reason.LongQueue, Subject: crowdGroup}}
 		return errors.Join(s.group.Enqueue(ctx, lease.ID, r), s.group.Report(ctx, lease.ID, slots.Status{
-			ID: r.ID, Hostname: r.Hostname, Zone: r.Zone, Stage: r.Stage, BootID: r.ID, State: Queued.String(), Since: time.Now(), Wanted: "a new kernel",
+			ID: r.ID, Hostname: r.Hostname, Zone: r.Zone, Stage: r.Stage, BootID: r.ID, State: slots.AgentState(Queued.String()), Since: time.Now(), Wanted: "a new kernel",
 			Kernel: oldRelease.Kernel, OS: oldRelease.OS, Reasons: why, Blocked: why.Sentences(), Rollouts: &slots.Consent{Reboot: true},
 		}))
 	})

@@ -168,7 +168,7 @@ func TestRebootUnderTheSlotOfAnotherProgramIsJudged(t *testing.T) {
 				w.later(time.Minute)
 
 				w.release(slot)
-				_, err := w.group.Acquire(w.Context(), slots.Record{ID: "m2", TakenBy: "locksmithctl lock"})
+				_, err := w.group.Acquire(w.Context(), slots.Request{ID: "m2", TakenBy: "locksmithctl lock"})
 				if !errors.As(err, new(*slots.RefusedError)) {
 					w.Fatalf("the next machine asks for a slot: %v, want a refusal", err)
 				}

@@ -97,7 +97,7 @@ func TestCompare(t *testing.T) {
 		}
 		var r *slots.Record
 		if c.slot {
-			r = &slots.Record{ID: "m1", Group: "web", TakenBy: c.program, Phase: c.phase, BootID: c.boot, Claim: c.claim, Hostname: "web-3.example.com", Reason: "a new kernel"}
+			r = &slots.Record{Request: slots.Request{ID: "m1", Group: "web", TakenBy: c.program, BootID: c.boot, Claim: c.claim, Hostname: "web-3.example.com", Reason: "a new kernel"}, Phase: c.phase}
 			if c.claim == "none" {
 				r.Claim = ""
 			}
@@ -154,7 +154,7 @@ func withState(t *testing.T, test func(w *world)) {
 // restore puts a slot back into the store, as a restored backup does.
 func (w *world) restore(r slots.Record) {
 	w.Helper()
-	if _, err := w.group.Acquire(w.Context(), r); err != nil {
+	if _, err := w.group.Acquire(w.Context(), r.Request); err != nil {
 		w.Fatal(err)
 	}
 	slot, err := w.group.Find(w.Context(), r.ID)
@@ -257,7 +257,7 @@ func TestRenamedMachine(t *testing.T) {
 		withState(t, func(w *world) {
 			w.machine.wanted = nil
 			w.steps(Idle)
-			slot, err := w.group.Acquire(t.Context(), slots.Record{ID: "m1", Hostname: "one", BootID: "boot-0", TakenBy: slots.TakenByAgent, Reason: "locksmithctl reboot"})
+			slot, err := w.group.Acquire(t.Context(), slots.Request{ID: "m1", Hostname: "one", BootID: "boot-0", TakenBy: slots.TakenByAgent, Reason: "locksmithctl reboot"})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -180,8 +180,8 @@ func (w listingWatcher) Watch(ctx context.Context, key string, opts ...clientv3.
 	return w.Watcher.Watch(ctx, key, opts...)
 }
 
-func recordOf(machine int) slots.Record {
-	return slots.Record{
+func recordOf(machine int) slots.Request {
+	return slots.Request{
 		ID: fmt.Sprintf("%08x%024d", uint32(machine)*2654435761, machine), Hostname: fmt.Sprintf("web-%04d", machine),
 		Zone: fmt.Sprint("zone-", machine%crowdZones), Stage: min(1, machine/crowdZones),
 	}

@@ -142,7 +142,7 @@ var inputs = [...]struct {
 			return s.Release(e.Context()) == nil
 		}
 		var err error
-		e.taken, err = e.group.Acquire(e.Context(), slots.Record{ID: "m0", TakenBy: slots.TakenByOperator})
+		e.taken, err = e.group.Acquire(e.Context(), slots.Request{ID: "m0", TakenBy: slots.TakenByOperator})
 		return err == nil
 	}},
 	{"shutdown -c", func(e *explorer) bool {
@@ -424,11 +424,13 @@ func TestExplorerReportsViolations(t *testing.T) {
 			{steps(6), func(e *explorer) { e.checkRelease(slots.Record{Phase: slots.Held}) }, "of a drained machine"},
 			{nil, func(e *explorer) {
 				e.machine.sick = "x"
-				e.checkRelease(slots.Record{Phase: slots.Verifying, BootID: "boot-0"})
+				e.checkRelease(slots.Record{Request: slots.Request{BootID: "boot-0"}, Phase: slots.Verifying})
 			}, "checks do not pass"},
-			{nil, func(e *explorer) { e.checkRelease(slots.Record{Phase: slots.Verifying, BootID: "boot-9"}) }, "under boot id boot-9"},
 			{nil, func(e *explorer) {
-				e.checkRecord(slots.Record{Phase: slots.Rebooting, BootID: e.machine.bootID()}, slots.Record{Phase: slots.Back})
+				e.checkRelease(slots.Record{Request: slots.Request{BootID: "boot-9"}, Phase: slots.Verifying})
+			}, "under boot id boot-9"},
+			{nil, func(e *explorer) {
+				e.checkRecord(slots.Record{Request: slots.Request{BootID: e.machine.bootID()}, Phase: slots.Rebooting}, slots.Record{Phase: slots.Back})
 			}, "was not booted"},
 		} {
 			e, _ := play(w, schedule, schedule, i, test.sequence)

@@ -315,7 +315,7 @@ func (f *fleet) restartCommand(n *node) bool {
 	}
 	h := n.host(rules.Restart)
 	c := restart.Config{
-		Request: admission.Request{Record: n.agent.Self, Way: rules.Restart},
+		Request: admission.Request{SlotRequest: n.agent.Self, Way: rules.Restart},
 		Wait:    fleetSoak, Deadline: fleetSoak, Health: h.Health, Report: func(string) {},
 	}
 	c.Unit, c.Home, c.BootID = web, f.group.Name(), n.machine.bootID()

@@ -104,7 +104,7 @@ func TestClaimOfALateGrant(t *testing.T) {
 		w.state = t.TempDir()
 		w.restart()
 		w.steps(Idle, Queued)
-		if _, err := w.group.Acquire(t.Context(), slots.Record{ID: "m1", Hostname: "one", BootID: "boot-0", TakenBy: slots.TakenByAgent, Claim: "late"}); err != nil {
+		if _, err := w.group.Acquire(t.Context(), slots.Request{ID: "m1", Hostname: "one", BootID: "boot-0", TakenBy: slots.TakenByAgent, Claim: "late"}); err != nil {
 			t.Fatal(err)
 		}
 		w.steps(Holding, Draining, Rebooting, Rebooting, Gone)

@@ -313,7 +313,7 @@ func TestKeptSlotIsReusedOnlyWithRoom(t *testing.T) {
 	crowded := func(w *world) (*rollout.Rollout, *slots.Slot) {
 		r := w.updating()
 		w.endUpdate("status 100")
-		other, err := w.group.FailWithoutSlot(w.Context(), slots.Record{ID: "other"}, "broken", w.now)
+		other, err := w.group.FailWithoutSlot(w.Context(), slots.Record{Request: slots.Request{ID: "other"}}, "broken", w.now)
 		testenv.Must(w, err)
 		w.retry(r)
 		return r, other

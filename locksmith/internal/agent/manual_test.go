@@ -18,7 +18,7 @@ func (m *simulated) QuorumForCommand(context.Context) reason.List { return nil }
 // takeForCommand takes the slot as 'locksmithctl reboot' does, and returns its request.
 func (w *world) takeForCommand() manual.Request {
 	w.Helper()
-	want := slots.Record{ID: "m1", BootID: w.machine.bootID(), TakenBy: slots.TakenByAgent, ByCommand: true, Reason: "by ann", Since: w.now}
+	want := slots.Request{ID: "m1", BootID: w.machine.bootID(), TakenBy: slots.TakenByAgent, ByCommand: true, Reason: "by ann", Since: w.now}
 	slot, err := w.group.Acquire(w.Context(), want)
 	testenv.Must(w.T, err)
 	return manual.Request{Reason: want.Reason, Fence: slot.Fence(), Since: slot.Record.Since}

@@ -38,9 +38,9 @@ func failToStart(context.Context) error { return errors.New("exit code 1") }
 
 // restartCommand returns what locksmithctl restart runs.
 func (w *world) restartCommand() restart.Config {
-	self := slots.Record{ID: "m1", Hostname: "one", BootID: w.machine.bootID(), Home: w.group.Name(), Unit: web}
+	self := slots.Request{ID: "m1", Hostname: "one", BootID: w.machine.bootID(), Home: w.group.Name(), Unit: web}
 	return restart.Config{
-		Request: admission.Request{Record: self, Way: rules.Restart},
+		Request: admission.Request{SlotRequest: self, Way: rules.Restart},
 		Group:   w.units.group(), LockDir: w.units.lockDir, Check: w.units.check, Report: func(string) {},
 		Wait: time.Minute, StableFor: restartStableFor, Deadline: time.Hour,
 	}

@@ -279,7 +279,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	isBack := (a.slot() != nil || a.arrival.hasRebooted) && !a.updater.BeganInThisBoot()
 	err := a.InStore(ctx, func(ctx context.Context) error {
 		if a.slot() == nil && a.hasChanged() {
-			return a.unlessFull(a.Group.ReturnWithoutSlot(ctx, a.recordWithoutSlot(""), now))
+			return a.unlessFull(a.Group.ReturnWithoutSlot(ctx, a.recordWithoutSlot("").Request, now))
 		}
 		return a.pipeline.Release(ctx, now)
 	})

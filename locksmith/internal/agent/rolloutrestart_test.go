@@ -160,7 +160,7 @@ func TestRestartIsNotRepeatedAfterACrash(t *testing.T) {
 		}
 		w.restarted(1)
 		testenv.Must(w, disk.Write("rollouts", string(saved)))
-		want := restart.Config{Request: admission.Request{Record: slots.Record{ID: "m1", Hostname: "one", Unit: web}}}
+		want := restart.Config{Request: admission.Request{SlotRequest: slots.Request{ID: "m1", Hostname: "one", Unit: web}}}
 		slot, err := w.units.group().Acquire(t.Context(), want.Want())
 		testenv.Must(w, err)
 		testenv.Must(w, slot.SetPhase(t.Context(), slots.Rebooting, w.machine.bootID(), ""))

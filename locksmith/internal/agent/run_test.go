@@ -15,14 +15,14 @@ import (
 // run starts the agent. states delivers the states that it enters, and end stops it.
 func (w *world) run() (states <-chan string, end func()) {
 	heard := make(chan string, 1000)
-	was := ""
+	var was slots.AgentState
 	w.agent.OnStatus = func(s slots.Status, within time.Duration) {
 		if within <= 0 {
 			w.Errorf("the agent promises its next report within %v, want more than 0", within)
 		}
 		if s.State != was {
 			was = s.State
-			heard <- s.State
+			heard <- string(s.State)
 		}
 	}
 	ctx, cancel := context.WithTimeout(w.Context(), 20*time.Second)

@@ -132,7 +132,7 @@ func (a *Agent) noteReboot() {
 
 // recordWithoutSlot returns the record of a slot that the machine takes because it is down already.
 func (a *Agent) recordWithoutSlot(reason string) slots.Record {
-	r := a.Self
+	r := slots.Record{Request: a.Self}
 	r.Member, r.BootID, r.TakenBy, r.Reason = a.presence.Member, a.BootID, slots.TakenByAgent, reason
 	r.Updated = a.updater.IsUnverified()
 	return r

@@ -226,7 +226,7 @@ func TestNothingInterruptsAnUpdate(t *testing.T) {
 		},
 		"dead-holder policy": func(w *world, _ *rollout.Rollout) {
 			w.setPolicy(func(p *slots.Policy) { p.DeadHolder, p.DeadAfterSeconds = slots.ReleaseAfter, 1 })
-			_, err := w.group.AcquireInTurn(w.Context(), w.queued("other"), time.Now().Add(time.Hour))
+			_, err := w.group.AcquireInTurn(w.Context(), w.queued("other").Request, time.Now().Add(time.Hour))
 			if !errors.Is(err, slots.ErrRefused) {
 				w.Errorf("another machine gets %v, want a refusal", err)
 			}
@@ -254,9 +254,9 @@ func (w *world) queued(id string) slots.Record {
 	w.Helper()
 	lease, err := w.client.Grant(w.Context(), 600)
 	testenv.Must(w, err)
-	r := slots.Record{ID: id}
+	r := slots.Request{ID: id}
 	testenv.Must(w, w.group.Enqueue(w.Context(), lease.ID, r))
-	return r
+	return slots.Record{Request: r}
 }
 
 func TestUnlockDuringAnUpdate(t *testing.T) {
@@ -408,7 +408,7 @@ func TestBrokenPackageIsNamedAndRepaired(t *testing.T) {
 				w.retry(r)
 				if isUnlocked {
 					w.unlock()
-					_, err := w.group.Acquire(w.Context(), slots.Record{ID: "other", TakenBy: slots.TakenByOperator})
+					_, err := w.group.Acquire(w.Context(), slots.Request{ID: "other", TakenBy: slots.TakenByOperator})
 					if !errors.Is(err, slots.ErrRefused) || !strings.Contains(err.Error(), "by one (unhealthy)") {
 						w.Fatalf("the failed machine still counts as down, but another one is told: %v", err)
 					}

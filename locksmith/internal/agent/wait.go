@@ -172,7 +172,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	if err := a.presence.FindMember(ctx, now); err != nil {
 		return 0, err
 	}
-	want := a.current().Request.Record
+	want := a.current().Request.SlotRequest
 	want.InARow = a.journal.RebootsInARow()
 	err := a.InStore(ctx, func(ctx context.Context) error { return a.pipeline.TakeInTurn(ctx, &a.presence.Waiter, want, now) })
 	switch refused, isRefused := errors.AsType[*slots.RefusedError](err); {
@@ -203,5 +203,5 @@ func (a *Agent) isOnCall() bool { return a.state == Queued && a.presence.Waiter.
 func (a *Agent) snooze(ctx context.Context, now time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
 	defer cancel()
-	return a.presence.Waiter.Snooze(ctx, a.current().Request.Record, now)
+	return a.presence.Waiter.Snooze(ctx, a.current().Request.SlotRequest, now)
 }

@@ -80,7 +80,7 @@ func (h *Host) guard() *quorum.Guard {
 	id, _ := c.Machine.ReadID() // an agent does not start without these two
 	hostname, _ := os.Hostname()
 	return &quorum.Guard{
-		Store: h.Store, Prefix: c.Store.Prefix, Machine: slots.Record{ID: id, Hostname: cmp.Or(c.Machine.Hostname, hostname)},
+		Store: h.Store, Prefix: c.Store.Prefix, Machine: slots.Request{ID: id, Hostname: cmp.Or(c.Machine.Hostname, hostname)},
 		Setting: c.Machine.StoreMember, Strict: true, Timeout: c.Blockers.Timeout,
 	}
 }

@@ -15,13 +15,13 @@ import (
 
 // Take takes a slot within the limits, without the queue. The error of a refusal is a [*slots.RefusedError].
 func (p *Pipeline) Take(ctx context.Context) error {
-	slot, err := p.Admission.Group.AcquireAs(ctx, p.Request.Record, &p.Request)
+	slot, err := p.Admission.Group.AcquireAs(ctx, p.Request.SlotRequest, &p.Request)
 	p.Hold(slot)
 	return err
 }
 
 // TakeInTurn is Take for a machine in the queue of w, where it has the record want.
-func (p *Pipeline) TakeInTurn(ctx context.Context, w *slots.Waiter, want slots.Record, now time.Time) error {
+func (p *Pipeline) TakeInTurn(ctx context.Context, w *slots.Waiter, want slots.Request, now time.Time) error {
 	slot, err := w.Acquire(ctx, want, now)
 	p.Hold(slot)
 	return err
@@ -90,7 +90,7 @@ func (p *Pipeline) Reuse(ctx context.Context, now time.Time) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	objections, err := p.Admission.Group.Objections(ctx, p.Request.Record, now)
+	objections, err := p.Admission.Group.Objections(ctx, p.Request.SlotRequest, now)
 	if err != nil {
 		return err
 	}

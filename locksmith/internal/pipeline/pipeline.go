@@ -129,7 +129,7 @@ func (p *Pipeline) IsUndone() bool { return p.condition == undone }
 // AwaitsKernel returns a reason if no canary has run the kernel of the request. The grant has checked that, but an update
 // installs its kernel later.
 func (p *Pipeline) AwaitsKernel(ctx context.Context, now time.Time) (reason.List, error) {
-	objections, err := p.Admission.Group.Objections(ctx, p.Request.Record, now)
+	objections, err := p.Admission.Group.Objections(ctx, p.Request.SlotRequest, now)
 	for _, refused := range objections {
 		if why := refused.Reason(); why.Code == reason.Canary && why.Subject != "" {
 			return reason.List{why}, nil

@@ -172,7 +172,7 @@ func (w *world) missing(group, id string) {
 // goDown lets a machine take a slot and reboot.
 func (w *world) goDown(id string) *slots.Slot {
 	w.Helper()
-	slot, err := w.web.Acquire(w.Context(), slots.Record{ID: id, Hostname: id, TakenBy: slots.TakenByAgent})
+	slot, err := w.web.Acquire(w.Context(), slots.Request{ID: id, Hostname: id, TakenBy: slots.TakenByAgent})
 	testenv.Must(w, err)
 	testenv.Must(w, slot.SetPhase(w.Context(), slots.Rebooting, "boot-1", ""))
 	w.put("/agents/web/"+id, nil)

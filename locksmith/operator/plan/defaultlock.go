@@ -10,12 +10,12 @@ import (
 // addDefaultLock adds a machine of the group that is locked with a slot of the default group.
 func (b *builder) addDefaultLock(r slots.Record) {
 	why := reason.New(reason.Busy, "its lock in group "+r.Group+" counts here too; "+r.HowToRelease())
-	if m := b.holding(r); m != nil {
+	if m := b.holding(r.Request); m != nil {
 		m.because(why)
 		return
 	}
 
-	m := holder(r, b.agentOf(r))
+	m := holder(r, b.agentOf(r.Request))
 	m.because(why)
 	b.add(m)
 }

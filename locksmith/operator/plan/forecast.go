@@ -55,28 +55,40 @@ func ReadForecastWith(ctx context.Context, g *slots.Group, fleet *slots.Snapshot
 func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now time.Time) *Forecast {
 	f := &Forecast{Each: each, Turns: []Turn{}}
 	g := snapshot.Groups[group]
-	if g == nil || snapshot.Stops(group) != nil {
+	if g == nil {
 		return f
 	}
-	s := &simulation{rules: *snapshot.Rules(group), each: each, now: now, closed: behindWindows(g.Agents, group)}
-	machines, awaitsKernel := Of(snapshot, group, now).Machines, machine.Index[bool]{}
-	for _, m := range machines {
-		awaitsKernel.Set(m.Identity(), m.AwaitsKernel())
-	}
+
+	// The simulation moves the machines in the queue, those behind a window, and the holders that should be back soon.
+	facts := snapshot.Facts(group)
+	s := &simulation{group: group, each: each, now: now}
+	moves := machine.Index[bool]{}
 	for _, r := range g.Queue[:min(len(g.Queue), maxTurns)] {
-		if !awaitsKernel.Get(r.Identity()) {
-			s.queue = append(s.queue, &r)
-		}
+		s.queue = append(s.queue, &r)
+		moves.Set(r.Identity(), true)
 	}
-	s.awaited = heldUp(machines, group)
-	for _, r := range snapshot.Down() {
-		if r.Group != group || r.IsAbsent() || HasFailed(&r) || each == 0 || now.Sub(r.Since) > Overdue*each {
-			s.stuck = append(s.stuck, r)
+	s.expect(behindWindows(g.Agents))
+	for _, o := range s.expected {
+		moves.Set(o.Identity(), true)
+	}
+	for _, o := range facts.Down {
+		if o.Slot == nil || o.Group != group {
 			continue
 		}
-		r.PhaseSince = r.Since
-		s.down = append(s.down, r)
+		isInTime := each > 0 && now.Sub(o.Since) <= Overdue*each
+		if isInTime && !HasFailed(o.Slot) {
+			s.away = append(s.away, o)
+			moves.Set(o.Identity(), true)
+		}
 	}
+
+	// All others stay in the way. So do unhealthy machines, because nobody knows whether a reboot repairs them.
+	facts.Down = slices.DeleteFunc(facts.Down, func(o *slots.Obstacle) bool { return slices.Contains(s.away, o) })
+	facts.Awaited = slices.DeleteFunc(facts.Awaited, func(o *slots.Obstacle) bool {
+		return o.Group == group && o.Cause != slots.Unhealthy && moves.Get(o.Identity())
+	})
+	s.facts = facts
+
 	for _, goes := range s.steps {
 		for _, r := range goes {
 			f.Turns = append(f.Turns, Turn{r.ID, r.Hostname, s.now.UTC()})
@@ -86,36 +98,26 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 			break
 		}
 		if each == 0 { // nobody knows when these return
-			s.stuck, s.down = append(s.stuck, s.down...), nil
+			facts.Down, s.away = append(facts.Down, s.away...), nil
 		}
 	}
 	return f
 }
 
-// heldUp returns the machines that want a reboot, and that a blocker or their absence keeps from it.
-func heldUp(machines []Machine, group string) (found []slots.Record) {
-	for _, m := range machines {
-		if m.Undecided || ((m.Unhealthy || m.Failed) && !m.Forgotten) || m.AwaitsKernel() || m.Wanted != "" && !m.spent && (m.IsAbsent() || m.Standing == Kept && m.Opens.IsZero()) {
-			found = append(found, slots.Record{ID: m.ID, Group: group, Stage: m.Stage})
-		}
-	}
-	return found
-}
-
-// behindWindows returns the machines that wait for their window, in the order in which they join the queue. PhaseSince is
-// when they do.
-func behindWindows(agents []slots.Status, group string) (closed []*slots.Record) {
+// behindWindows returns the first machines that will join the queue when their windows open.
+func behindWindows(agents []slots.Status) (closed []Arrival) {
 	for _, a := range agents {
 		if a.Wanted != "" && !a.Opens.IsZero() {
-			r := a.Record()
-			r.Group, r.Since, r.PhaseSince = group, a.Since, a.Opens
-			closed = append(closed, &r)
+			r := a.Request()
+			r.Since = a.Since
+			closed = append(closed, Arrival{r, a.Opens})
 		}
 	}
-	slices.SortStableFunc(closed, func(a, b *slots.Record) int { return a.PhaseSince.Compare(b.PhaseSince) })
+
+	slices.SortStableFunc(closed, func(a, b Arrival) int { return a.At.Compare(b.At) })
 	closed = closed[:min(len(closed), maxTurns)]
-	for i, r := range closed {
-		r.Fence = math.MaxInt64 - int64(len(closed)-i) // behind all that are in the queue
+	for i := range closed {
+		closed[i].Position = math.MaxInt64 - int64(len(closed)-i) // behind all that are in the queue
 	}
 	return closed
 }

@@ -45,12 +45,15 @@ func TestForecast(t *testing.T) {
 		{"the holder is overdue", each, func(g *slots.GroupView) { g.Holders[0].Since = noon.Add(-time.Hour) }, ""},
 	} {
 		g := &slots.GroupView{
-			Holders: []slots.Record{{ID: "h", Group: "web", Since: noon.Add(-4 * time.Minute), PhaseSince: noon}},
-			Queue:   []slots.Record{{ID: "q1", Group: "web", Fence: 1}, {ID: "q2", Group: "web", Fence: 2}},
+			Holders: []slots.Record{{Request: slots.Request{ID: "h", Group: "web", Since: noon.Add(-4 * time.Minute)}, PhaseSince: noon}},
+			Queue:   []slots.Request{{ID: "q1", Group: "web", Position: 1}, {ID: "q2", Group: "web", Position: 2}},
 			Agents: []slots.Status{
 				{ID: "late", Wanted: "a kernel", Opens: noon.Add(2 * time.Hour)}, {ID: "early", Wanted: "a kernel", Opens: noon.Add(time.Minute)},
 				{ID: "blocked", Wanted: "a kernel"}, {ID: "idle"},
 			},
+		}
+		for i := range g.Agents {
+			g.Agents[i].Group = "web"
 		}
 		c.change(g)
 		var turns []string

@@ -14,8 +14,8 @@ func (p *Plan) addSchedule(g *slots.GroupView, now time.Time) {
 	if p.Schedule.IsZero() {
 		return
 	}
-	if refused := p.Schedule.Refuses(now); refused != nil {
-		p.Closed = refusal(refused).String()
+	if refused := p.Schedule.Closed(now); refused != nil {
+		p.Closed = refused.Reason().String()
 	}
 	for i := range p.Machines {
 		p.Machines[i].addHold(p.Schedule.HoldOf(p.Machines[i].ID, now))

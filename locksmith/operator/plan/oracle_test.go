@@ -15,25 +15,25 @@ import (
 
 // simulateNaively is a naive Simulate: it goes minute by minute and checks one machine after
 // another.
-func simulateNaively(rules slots.Rules, machines []slots.Record, minutes int, from time.Time) (downAt map[string]int) {
+func simulateNaively(rules slots.Rules, machines []slots.Request, minutes int, from time.Time) (downAt map[string]int) {
 	downAt = map[string]int{}
 	type out struct {
-		slots.Record
+		slots.Request
 		back int
 	}
 	var down []out
-	var queue []slots.Record
+	var queue []slots.Request
 	for i, m := range machines {
-		m.Since, m.Fence, m.Phase = from, int64(i+1), slots.Waiting
+		m.Since, m.Position = from, int64(i+1)
 		queue = append(queue, m)
 	}
 	slices.SortStableFunc(queue, slots.CompareInQueue)
 	for minute := range 1000 {
 		now := from.Add(time.Duration(minute) * time.Minute)
-		var holders []slots.Record
+		var holders []slots.Request
 		down = slices.DeleteFunc(down, func(o out) bool {
 			if o.back > minute {
-				holders = append(holders, o.Record)
+				holders = append(holders, o.Request)
 				return false
 			}
 			rules.Standing = rules.Standing.Succeed(o.Stage, now)
@@ -42,7 +42,7 @@ func simulateNaively(rules slots.Rules, machines []slots.Record, minutes int, fr
 		for again := true; again; {
 			again = false
 			for i, m := range queue {
-				if rules.Turn(holders, queue[:i], m, now) == nil {
+				if mayGo(rules, holders, queue[:i+1], now) {
 					downAt[m.ID], again = minute, true
 					holders, down = append(holders, m), append(down, out{m, minute + minutes})
 					queue = slices.Delete(queue, i, i+1)
@@ -54,13 +54,28 @@ func simulateNaively(rules slots.Rules, machines []slots.Record, minutes int, fr
 	return downAt
 }
 
+// mayGo reports whether the last machine of a queue gets a slot.
+func mayGo(rules slots.Rules, holders, queue []slots.Request, now time.Time) bool {
+	facts := rules.Facts("g")
+	for _, r := range holders {
+		facts.Down = append(facts.Down, (&slots.Record{Request: r}).Obstacle())
+	}
+
+	turns := facts.Turns(now)
+	var verdict slots.Verdict
+	for i := range queue {
+		_, verdict = turns.Next(&queue[i])
+	}
+	return verdict == nil
+}
+
 func TestSimulateOracle(t *testing.T) {
 	for seed := range testenv.Rounds[uint64](60, 300) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		rules := slots.Rules{Group: slots.Policy{Max: at(rng.IntN(4)), PerZone: rng.IntN(3), Zones: rng.IntN(3), SoakSeconds: 60 * int64(rng.IntN(9))}}
-		var machines []slots.Record
+		var machines []slots.Request
 		for i := range rng.IntN(9) {
-			m := slots.Record{ID: fmt.Sprint("m", i), Group: "g", Zone: fmt.Sprint("z", rng.IntN(3)), Stage: rng.IntN(3), Priority: rng.IntN(2)}
+			m := slots.Request{ID: fmt.Sprint("m", i), Group: "g", Zone: fmt.Sprint("z", rng.IntN(3)), Stage: rng.IntN(3), Priority: rng.IntN(2)}
 			if rng.IntN(4) == 0 {
 				m.Member = m.ID
 			}
@@ -97,9 +112,9 @@ func TestSimulateManyMachines(t *testing.T) {
 		"half of all machines at once":    {10_000, 1, slots.Policy{Max: at(5_000)}, 2 * time.Minute},
 		"two zones":                       {2, 1, slots.Policy{Max: at(100), PerZone: 5}, 1_000 * time.Minute},
 	} {
-		var machines []slots.Record
+		var machines []slots.Request
 		for i := range 10_000 {
-			machines = append(machines, slots.Record{ID: fmt.Sprint(i), Group: "g", Zone: fmt.Sprint("z", i%c.zones), Stage: i % c.stages})
+			machines = append(machines, slots.Request{ID: fmt.Sprint(i), Group: "g", Zone: fmt.Sprint("z", i%c.zones), Stage: i % c.stages})
 		}
 		rollout := Simulate(slots.Rules{Group: c.policy}, machines, time.Minute, noon)
 		if len(rollout.Never) > 0 || rollout.Took != c.want {

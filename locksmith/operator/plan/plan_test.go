@@ -20,7 +20,7 @@ func at(n int) *int { return &n }
 
 func TestWarnsWithoutCanary(t *testing.T) {
 	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{
-		"web": {Queue: []slots.Record{{ID: "a", Group: "web", Stage: 1, Kernel: "6.8.0-45-generic"}}},
+		"web": {Queue: []slots.Request{{ID: "a", Group: "web", Stage: 1, Kernel: "6.8.0-45-generic"}}},
 	}}
 	if p := Of(s, "web", noon); len(p.CanaryWarnings) != 1 || p.Machines[0].Standing != Next {
 		t.Errorf("the plan is %+v, want that the machine goes with a warning", p)
@@ -30,14 +30,14 @@ func TestWarnsWithoutCanary(t *testing.T) {
 func TestOf(t *testing.T) {
 	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{
 		"web": {
-			Holders: []slots.Record{{ID: "h", Group: "web", Phase: slots.Verifying, Failed: "nginx.service is failed", TakenBy: slots.TakenByAgent, Reason: "a new kernel"}},
-			Queue:   []slots.Record{{ID: "q1", Group: "web", Hostname: "queen"}, {ID: "q2", Group: "web"}},
+			Holders: []slots.Record{{Request: slots.Request{ID: "h", Group: "web", TakenBy: slots.TakenByAgent, Reason: "a new kernel"}, Phase: slots.Verifying, Failed: "nginx.service is failed"}},
+			Queue:   []slots.Request{{ID: "q1", Group: "web", Hostname: "queen"}, {ID: "q2", Group: "web"}},
 			Agents: []slots.Status{
 				{ID: "h", State: "failed"}, {ID: "idle", State: "idle"}, {ID: "q1", State: "queued"},
 				{ID: "kept", State: "closed", Wanted: "a new kernel", Reasons: reason.List{reason.New(reason.Other, "window: opens Sat 02:00")}},
 			},
 		},
-		"other": {Holders: []slots.Record{{ID: "o", Group: "other"}}},
+		"other": {Holders: []slots.Record{{Request: slots.Request{ID: "o", Group: "other"}}}},
 	}}
 	describe := func() (lines []string) {
 		for _, m := range Of(s, "web", noon).Machines {
@@ -68,7 +68,8 @@ func TestOf(t *testing.T) {
 // TestInterruptedRestart: the plans of both groups tell a restart that runs from one whose machine has crashed.
 func TestInterruptedRestart(t *testing.T) {
 	restart := slots.Record{
-		ID: "c", Group: "unit-web", Home: "web", TakenBy: slots.TakenByRestart, Reason: "restart of web", BootID: "first", PhaseSince: noon,
+		Request:    slots.Request{ID: "c", Group: "unit-web", Home: "web", TakenBy: slots.TakenByRestart, Reason: "restart of web", BootID: "first"},
+		PhaseSince: noon,
 	}
 	for name, test := range map[string]struct {
 		agents []slots.Status
@@ -93,7 +94,7 @@ func TestInterruptedRestart(t *testing.T) {
 }
 
 func TestFailureWithoutAReboot(t *testing.T) {
-	m := holder(slots.Record{ID: "a", Phase: slots.Draining, Failed: "the drain cannot be undone"}, nil)
+	m := holder(slots.Record{Request: slots.Request{ID: "a"}, Phase: slots.Draining, Failed: "the drain cannot be undone"}, nil)
 	if want := "it has not rebooted, but the drain cannot be undone"; m.Why[0] != want {
 		t.Errorf("the plan says %q, want %q", m.Why, want)
 	}
@@ -102,7 +103,7 @@ func TestFailureWithoutAReboot(t *testing.T) {
 // TestClones: machines that were cloned with their id are two machines.
 func TestClones(t *testing.T) {
 	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": {
-		Holders: []slots.Record{{ID: "m", Group: "web", Hostname: "a", Phase: slots.Rebooting, TakenBy: slots.TakenByAgent}},
+		Holders: []slots.Record{{Request: slots.Request{ID: "m", Group: "web", Hostname: "a", TakenBy: slots.TakenByAgent}, Phase: slots.Rebooting}},
 		Agents:  []slots.Status{{ID: "m", Hostname: "b", State: "queued", Wanted: "a new kernel", Reasons: reason.List{reason.New(reason.Other, "a has the same id")}}},
 	}}}
 	machines := Of(s, "web", noon).Machines
@@ -115,7 +116,7 @@ func TestClones(t *testing.T) {
 // status, as for a restart lock, it comes from the record.
 func TestWaitingSince(t *testing.T) {
 	s := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": {
-		Queue:  []slots.Record{{ID: "a", Group: "web", Since: noon}, {ID: "b", Group: "web", Since: noon}},
+		Queue:  []slots.Request{{ID: "a", Group: "web", Since: noon}, {ID: "b", Group: "web", Since: noon}},
 		Agents: []slots.Status{{ID: "a", State: "queued", Since: noon.Add(time.Minute)}},
 	}}}
 	machines := Of(s, "web", noon).Machines
@@ -129,9 +130,9 @@ func TestWaitingSince(t *testing.T) {
 func TestManyHolders(t *testing.T) {
 	g := &slots.GroupView{Terms: slots.Terms{Policy: slots.Policy{Max: at(5000)}}}
 	for i := range 10000 {
-		r := slots.Record{ID: fmt.Sprint("machine-", i), Group: "web"}
+		r := slots.Request{ID: fmt.Sprint("machine-", i), Group: "web"}
 		if i < 5000 {
-			g.Holders = append(g.Holders, r)
+			g.Holders = append(g.Holders, slots.Record{Request: r})
 		} else {
 			g.Queue = append(g.Queue, r)
 		}
@@ -153,10 +154,10 @@ func TestFind(t *testing.T) {
 }
 
 // fleet returns machines for words like "a/zone/stage".
-func fleet(words ...string) (records []slots.Record) {
+func fleet(words ...string) (records []slots.Request) {
 	for _, w := range words {
 		parts := append(strings.Split(w, "/"), "", "")
-		r := slots.Record{ID: parts[0], Group: "g", Zone: parts[1]}
+		r := slots.Request{ID: parts[0], Group: "g", Zone: parts[1]}
 		if parts[2] != "" {
 			r.Stage = int(parts[2][0] - '0')
 		}
@@ -169,14 +170,14 @@ func TestSimulate(t *testing.T) {
 	for _, test := range []struct {
 		name     string
 		rules    slots.Rules
-		machines []slots.Record
+		machines []slots.Request
 		want     string // minute:machines that go down then, and never:machine
 	}{
 		{"one after another", slots.Rules{}, fleet("a", "b", "c"), "0:a 10:b 20:c"},
 		{"two at once", slots.Rules{Group: slots.Policy{Max: at(2)}}, fleet("a", "b", "c"), "0:a,b 10:c"},
 		{"zone after zone", slots.Rules{Group: slots.Policy{Max: at(2), Zones: 1}}, fleet("a/1", "b/2", "c/1", "d/2"), "0:a,c 10:b,d"},
 		{"one of each zone", slots.Rules{Group: slots.Policy{Max: at(9), PerZone: 1}}, fleet("a/1", "b/2", "c/1"), "0:a,b 10:c"},
-		{"members one at a time", slots.Rules{Group: slots.Policy{Max: at(9)}}, []slots.Record{{ID: "a", Group: "g", Member: "1"}, {ID: "b", Group: "g", Member: "2"}, {ID: "c", Group: "g"}}, "0:a,c 10:b"},
+		{"members one at a time", slots.Rules{Group: slots.Policy{Max: at(9)}}, []slots.Request{{ID: "a", Group: "g", Member: "1"}, {ID: "b", Group: "g", Member: "2"}, {ID: "c", Group: "g"}}, "0:a,c 10:b"},
 		{"canaries soak", slots.Rules{Group: slots.Policy{Max: at(9), SoakSeconds: 1800}}, fleet("b//1", "a//0", "c//1"), "0:a 40:b,c"},
 		{"paused", slots.Rules{Standing: slots.Standing{Pause: &slots.Pause{By: "ann"}}}, fleet("a"), "never:a"},
 		{"the limit is 0", slots.Rules{Group: slots.Policy{Max: at(0)}}, fleet("a", "b"), "never:a never:b"},
@@ -203,7 +204,7 @@ func TestSimulate(t *testing.T) {
 
 // TestSlowBlockers: a machine that wants a reboot is outside the queue until its blockers have answered.
 func TestSlowBlockers(t *testing.T) {
-	for _, state := range []string{"idle", "queued"} {
+	for _, state := range []slots.AgentState{"idle", "queued"} {
 		s := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": {Agents: []slots.Status{{ID: "m", State: state, Wanted: "a new kernel"}}}}}
 		if why := Of(s, "web", noon).Machines[0].Why; !slices.Equal(why, []string{"its agent is still asking the blockers"}) {
 			t.Errorf("the reasons of a machine that is %s are %q", state, why)

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -128,20 +127,4 @@ func Failure(r *slots.Record) string {
 		return "it has not rebooted, but " + r.Failed
 	}
 	return r.Failed
-}
-
-// refusal returns why the rules refuse a slot.
-func refusal(refused error) reason.Reason {
-	if r, ok := errors.AsType[*slots.RefusedError](refused); ok {
-		return r.Reason()
-	}
-	d, ok := errors.AsType[*slots.DamagedError](refused)
-	if !ok {
-		return reason.Of(refused, reason.Other)
-	}
-	r := reason.Reason{Code: reason.Damaged, Subject: d.Key, Detail: "no machine gets a slot while this policy is unreadable: " + d.Key}
-	if d.ID != "" {
-		r.Detail = "no machine gets a slot while this slot record is unreadable: " + d.ID + " of group " + d.Group
-	}
-	return r
 }

@@ -1,12 +1,14 @@
 package plan
 
 import (
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// A simulation moves machines from the queue to their slots and back, and advances its own clock. It knows no rule: at each
+// moment it asks package slots who may go, and when a refusal ends.
 
 // Step is one moment of a simulated rollout at which machines come back or go down.
 type Step struct {
@@ -23,156 +25,142 @@ type Rollout struct {
 	Never []Machine     `json:"never,omitempty"` // the machines that would not get a slot, and why
 }
 
-// Simulate lets all machines of one group request a reboot at the same moment. Each
-// machine is down for the time each, and no others are down but the absent ones. The machines go in
-// the order of stages, priorities and of the slice.
-func Simulate(rules slots.Rules, machines []slots.Record, each time.Duration, from time.Time, absent ...slots.Record) *Rollout {
-	s := &simulation{rules: rules, each: each, now: from, stuck: absent}
+// Simulate lets all machines of one group request a reboot at the same moment. Each machine is down for the time each, and no
+// others are down but the absent ones. The machines go in the order of stages, priorities and of the slice.
+func Simulate(rules slots.Rules, machines []slots.Request, each time.Duration, from time.Time, absent ...*slots.Obstacle) *Rollout {
+	s := &simulation{each: each, now: from}
 	for i, m := range machines {
-		m.Since, m.Fence, m.Phase = from, int64(i+1), slots.Waiting
-		s.queue = append(s.queue, &m)
+		m.Since, m.Position = from, int64(i+1)
+		s.group, s.queue = m.Group, append(s.queue, &m)
 	}
 	slices.SortStableFunc(s.queue, inQueue)
+	s.facts = rules.Facts(s.group)
+	s.facts.Down = absent
+
 	rollout := &Rollout{}
 	for back, goes := range s.steps {
 		rollout.Took = s.now.Sub(from)
-		step := Step{After: rollout.Took, Back: back, Down: len(s.down) + len(absent)}
+		step := Step{After: rollout.Took, Back: back, Down: len(s.away) + len(absent)}
 		for _, r := range goes {
 			step.Goes = append(step.Goes, r.Name())
 		}
 		rollout.Steps = append(rollout.Steps, step)
 	}
-	turns := s.rules.Turns(absent, s.now)
-	for _, r := range s.queue {
-		_, refused := turns.Next(r)
-		rollout.Never = append(rollout.Never, waiting(*r, nil, refused))
+
+	for _, turn := range s.remaining() {
+		rollout.Never = append(rollout.Never, Waiting(turn))
 	}
 	return rollout
 }
 
+// Arrival is a request that joins the queue at some time.
+type Arrival struct {
+	slots.Request
+	At time.Time
+}
+
 type simulation struct {
-	rules   slots.Rules
-	each    time.Duration
-	now     time.Time
-	closed  []*slots.Record // join the queue at PhaseSince; the earliest is first
-	queue   []*slots.Record
-	down    []slots.Record // since PhaseSince
-	stuck   []slots.Record // hold a slot and never release it, or are missing
-	awaited []slots.Record // want a reboot and never join the queue
-	allowed []time.Time    // when the schedule ends the refusals of the last admit
+	group string
+	facts *slots.Facts  // its obstacles stay for the whole simulation
+	each  time.Duration // how long a machine is down
+	now   time.Time
+
+	arrivals []Arrival         // the earliest first
+	expected []*slots.Obstacle // the same machines, because later stages wait for them already
+	queue    []*slots.Request
+	away     []*slots.Obstacle // each comes back when it has been down for the time each
+}
+
+// expect sets the machines that join the queue later. Of those with the same time, the first goes first.
+func (s *simulation) expect(arrivals []Arrival) {
+	s.arrivals = slices.SortedStableFunc(slices.Values(arrivals), func(a, b Arrival) int { return a.At.Compare(b.At) })
+	for i := range s.arrivals {
+		s.expected = append(s.expected, s.arrivals[i].InQueue())
+	}
 }
 
 // steps advances the time, and yields at each moment at which machines come back or go down.
-func (s *simulation) steps(yield func(back []string, goes []slots.Record) bool) {
-	soak := time.Duration(s.rules.Group.SoakSeconds) * time.Second
-	var times []time.Time // when something may change
-	for _, at := range s.rules.Standing.Returned {
-		times = append(times, at.Add(soak))
-	}
-	for _, r := range slices.Concat(s.queue, s.closed) {
-		times = append(times, r.PhaseSince, r.Since.Add(soak))
-	}
-	for _, r := range s.down {
-		times = append(times, r.PhaseSince.Add(s.each))
-	}
+func (s *simulation) steps(yield func(back []string, goes []*slots.Request) bool) {
 	for {
-		s.open()
-		if back, goes := s.back(), s.admit(); len(back)+len(goes) > 0 {
-			if !yield(back, goes) {
-				return
-			}
-			times = append(times, s.now.Add(soak), s.now.Add(s.each))
-		}
-		times = slices.DeleteFunc(append(times, s.allowed...), func(at time.Time) bool { return !at.After(s.now) })
-		if len(times) == 0 {
+		s.join()
+		back := s.comeBack()
+		goes, changes := s.admit()
+		if len(back)+len(goes) > 0 && !yield(back, goes) {
 			return
 		}
-		s.now = slices.MinFunc(times, time.Time.Compare)
+
+		// Nothing changes until a refusal ends, or a machine joins or returns.
+		if len(s.arrivals) > 0 {
+			changes = append(changes, s.arrivals[0].At)
+		}
+		for _, o := range s.away {
+			changes = append(changes, o.Since.Add(s.each))
+		}
+		changes = slices.DeleteFunc(changes, func(at time.Time) bool { return !at.After(s.now) })
+		if len(changes) == 0 {
+			return
+		}
+		s.now = slices.MinFunc(changes, time.Time.Compare)
 	}
 }
 
-// open moves the machines whose window has opened to the queue.
-func (s *simulation) open() {
-	for len(s.closed) > 0 && !s.closed[0].PhaseSince.After(s.now) {
-		at, _ := slices.BinarySearchFunc(s.queue, s.closed[0], inQueue)
-		s.queue, s.closed = slices.Insert(s.queue, at, s.closed[0]), s.closed[1:]
+// join moves the machines whose time has come to the queue.
+func (s *simulation) join() {
+	for len(s.arrivals) > 0 && !s.arrivals[0].At.After(s.now) {
+		r := &s.arrivals[0].Request
+		at, _ := slices.BinarySearchFunc(s.queue, r, inQueue)
+		s.queue, s.arrivals, s.expected = slices.Insert(s.queue, at, r), s.arrivals[1:], s.expected[1:]
 	}
 }
 
-func inQueue(a, b *slots.Record) int { return slots.CompareInQueue(*a, *b) }
+func inQueue(a, b *slots.Request) int { return slots.CompareInQueue(*a, *b) }
 
-// back ends the reboots whose time is over.
-func (s *simulation) back() (names []string) {
-	s.down = slices.DeleteFunc(s.down, func(r slots.Record) bool {
-		if s.now.Before(r.PhaseSince.Add(s.each)) {
+// comeBack ends the reboots whose time is over.
+func (s *simulation) comeBack() (names []string) {
+	s.away = slices.DeleteFunc(s.away, func(o *slots.Obstacle) bool {
+		if s.now.Before(o.Since.Add(s.each)) {
 			return false
 		}
-		s.rules.Standing = s.rules.Standing.Succeed(r.Stage, s.now)
-		names = append(names, r.Name())
+
+		stage := o.Stage
+		if o.Slot == nil || o.Group != s.group {
+			stage = slots.MaxStage // its return begins no soak
+		}
+		s.facts.AssumeReturn(stage, s.now)
+		names = append(names, o.Name())
 		return true
 	})
 	return names
 }
 
-// kind is what the rules look at: if they refuse one machine of a kind, they refuse all.
-type kind struct {
-	zone     string
-	stage    int
-	isMember bool
+// admit grants all slots that can be granted now. It also returns the times at which refusals end.
+func (s *simulation) admit() (goes []*slots.Request, until []time.Time) {
+	going, until := s.turns().Admit(s.queue)
+	for removed, i := range going {
+		i -= removed
+		slot := slots.Record{Request: *s.queue[i], Phase: slots.Held}
+		slot.Since = s.now
+		goes, s.away = append(goes, s.queue[i]), append(s.away, slot.Obstacle())
+
+		copy(s.queue[1:], s.queue[:i]) // few are ahead, and thousands behind
+		s.queue = s.queue[1:]
+	}
+	return goes, until
 }
 
 // turns starts at the front of the queue.
-func (s *simulation) turns(holders []slots.Record) *slots.Turns {
-	turns := s.rules.Turns(holders, s.now)
-	for i := range s.awaited {
-		turns.Await(&s.awaited[i])
-	}
-	for _, r := range s.closed {
-		turns.Await(r)
-	}
-	return turns
+func (s *simulation) turns() *slots.Turns {
+	facts := *s.facts
+	facts.Down, facts.Awaited = slices.Concat(s.away, facts.Down), slices.Concat(facts.Awaited, s.expected)
+	return facts.Turns(s.now)
 }
 
-// admit grants all slots that can be granted now. In a long queue it asks the rules only
-// once for each kind.
-func (s *simulation) admit() (goes []slots.Record) {
-	holders := slices.Concat(s.down, s.stuck)
-	turns := s.turns(holders)
-	isDown := map[string]bool{} // by zone
-	for _, r := range holders {
-		isDown[r.Zone] = true
+// remaining returns the verdicts on the machines that are still in the queue after the last step.
+func (s *simulation) remaining() (never []slots.Turn) {
+	turns := s.turns()
+	for _, r := range s.queue {
+		_, verdict := turns.Next(r)
+		never = append(never, slots.Turn{Request: r, Verdict: verdict})
 	}
-	refused := map[kind]bool{}
-	s.allowed = nil
-	noOtherZone := false
-	passed := kind{stage: -1} // the last kind that was refused; neighbours are often of one, and a comparison is cheaper than the maps
-	for i := 0; i < len(s.queue); i++ {
-		r := s.queue[i]
-		k := kind{r.Zone, r.Stage, r.Member != ""}
-		if k == passed || noOtherZone && !isDown[r.Zone] || refused[k] {
-			passed = k
-			continue
-		}
-		_, err := turns.Next(r)
-		if err == nil {
-			r.PhaseSince, isDown[r.Zone] = s.now, true
-			s.down, goes = append(s.down, *r), append(goes, *r)
-			copy(s.queue[1:], s.queue[:i]) // few are ahead, and thousands behind
-			s.queue, i = s.queue[1:], i-1
-			continue
-		}
-		if e, ok := errors.AsType[*slots.RefusedError](err); ok && !e.Until.IsZero() {
-			if s.allowed = append(s.allowed, e.Until); e.Kind == slots.RefusedOnHold {
-				continue
-			}
-			break
-		}
-		e, ok := errors.AsType[*slots.RefusedError](turns.Refuses(r))
-		if !ok || e.Kind != slots.RefusedZone && e.Kind != slots.RefusedMember {
-			break // no slot is left, or the later stages have to wait
-		}
-		refused[k] = true
-		noOtherZone = noOtherZone || e.Kind == slots.RefusedZone && !isDown[r.Zone]
-	}
-	return goes
+	return never
 }

@@ -42,9 +42,9 @@ func meaningOf(m *plan.Machine, isInRollout bool) string {
 	switch isKept := m.Standing == plan.Kept; {
 	case m.Holder != nil && plan.IsUndone(m.Holder):
 		return "holds a slot, and has not rebooted: its drain has failed or was undone"
-	case m.Holder == nil && m.State == agent.Updating.String():
+	case m.Holder == nil && m.State == slots.AgentUpdating:
 		return "has lost its slot, and lets its update end"
-	case m.Holder == nil && m.State == agent.Verifying.String():
+	case m.Holder == nil && m.State == slots.AgentVerifying:
 		return "has booted or updated, and checks its health without a slot"
 	case m.Undecided:
 		return "may need a reboot: its agent cannot tell"
@@ -54,8 +54,8 @@ func meaningOf(m *plan.Machine, isInRollout bool) string {
 		return "needs no reboot, but is not healthy"
 	case m.Standing == plan.Settled && isInRollout:
 		return "is idle, but a rollout includes it"
-	case isKept && keptMeanings[m.State] != "":
-		return keptMeanings[m.State]
+	case isKept && keptMeanings[string(m.State)] != "":
+		return keptMeanings[string(m.State)]
 	case isKept && m.Hold != nil:
 		return "needs a reboot or an update, but is on hold"
 	case isKept && m.IsBound():
@@ -68,7 +68,7 @@ func meaningOf(m *plan.Machine, isInRollout bool) string {
 func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []string) {
 	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meaningOf(&m.Machine, len(rollouts) > 0))
 	for _, field := range []struct{ name, text string }{
-		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", m.State}, {"Phase", phaseText(m.Machine)}, {"Wanted", m.Wanted},
+		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", string(m.State)}, {"Phase", phaseText(m.Machine)}, {"Wanted", m.Wanted},
 		{"Kernel", beforeAndAfter(m.KernelBefore, m.Kernel)}, {"System", beforeAndAfter(m.OSBefore, m.OS)},
 	} {
 		if field.text != "" {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // TestExplainBlamesNoBlocker: not every machine outside the queue waits for its window or a blocker.
@@ -14,7 +15,7 @@ func TestExplainBlamesNoBlocker(t *testing.T) {
 	} {
 		var out strings.Builder
 		m := &plan.Explanation{}
-		m.ID, m.Standing, m.State = "m1", plan.Kept, state
+		m.ID, m.Standing, m.State = "m1", plan.Kept, slots.AgentState(state)
 		Explanation(&out, "web", m, nil)
 		if first, _, _ := strings.Cut(out.String(), "\n"); !strings.Contains(first, want) {
 			t.Errorf("a machine that is %s is explained as %q, want %q", state, first, want)

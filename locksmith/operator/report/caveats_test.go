@@ -22,7 +22,7 @@ func (f *fleet) wantUnaffected(c report.Caveats, warnings int, want string) {
 }
 
 func (f *fleet) fleetLock(group, id string) *slots.Slot {
-	slot, err := f.groupOf(group).Acquire(f.Context(), slots.Record{ID: id, TakenBy: fleetlock.TakenBy})
+	slot, err := f.groupOf(group).Acquire(f.Context(), slots.Request{ID: id, TakenBy: fleetlock.TakenBy})
 	testenv.Must(f, err)
 	return slot
 }

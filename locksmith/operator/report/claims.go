@@ -19,18 +19,18 @@ import (
 // A slot is no excuse, because a machine is often reinstalled while it holds one. Nor is another machine's claim: a virtual
 // machine and its host need one each, and an old detection makes the right agent give up a member that it cannot find.
 func ClaimsWithoutAgent(claims []slots.MemberClaim, fleet *slots.Snapshot) (found []slots.MemberClaim) {
-	var agents []slots.Record
+	var agents []slots.Request
 	isListed := map[string]bool{}
 	for _, g := range fleet.Groups {
 		for i := range g.Agents {
-			agents = append(agents, g.Agents[i].Record())
+			agents = append(agents, g.Agents[i].Request())
 		}
 		for _, m := range g.Machines {
 			isListed[m.ID] = true
 		}
 	}
 	current := slices.DeleteFunc(slices.Clone(claims), func(c slots.MemberClaim) bool {
-		return !slices.ContainsFunc(agents, func(r slots.Record) bool { return c.IsOf(&r) })
+		return !slices.ContainsFunc(agents, func(r slots.Request) bool { return c.IsOf(&r) })
 	})
 
 	for _, c := range claims {
@@ -94,7 +94,7 @@ func (rd *Reader) UnknownClaims(ctx context.Context, claims []slots.MemberClaim,
 			return nil, err
 		}
 		for _, id := range clients {
-			unknown = slices.DeleteFunc(unknown, func(c slots.MemberClaim) bool { return c.IsOf(&slots.Record{ID: id}) })
+			unknown = slices.DeleteFunc(unknown, func(c slots.MemberClaim) bool { return c.IsOf(&slots.Request{ID: id}) })
 		}
 	}
 	return unknown, nil

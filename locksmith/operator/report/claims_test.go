@@ -23,7 +23,7 @@ func claimsOf(texts ...string) (claims []slots.MemberClaim) {
 func TestClaimsWithoutAgent(t *testing.T) {
 	fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{
 		"db":    {Agents: []slots.Status{{ID: "new", Hostname: "db-1"}}, Machines: []slots.Machine{{ID: "new"}, {ID: "listed"}}},
-		"metal": {Holders: []slots.Record{{ID: "locked", Hostname: "metal-1"}}},
+		"metal": {Holders: []slots.Record{{Request: slots.Request{ID: "locked", Hostname: "metal-1"}}}},
 	}}
 	for name, c := range map[string]struct{ claims, want []string }{
 		"its agent runs":       {[]string{"n1 setting new db-1", "n2 operator new"}, nil},

@@ -100,7 +100,7 @@ func (f *fleet) outdatedAgent(name string) {
 }
 
 // kept makes a machine want a reboot, in a state outside the queue.
-func (f *fleet) kept(name, state, why string, opens time.Time) {
+func (f *fleet) kept(name string, state slots.AgentState, why string, opens time.Time) {
 	f.agent(name, func(s *slots.Status) { s.State, s.Wanted, s.Blocked, s.Opens = state, "a reboot", []string{why}, opens })
 }
 
@@ -115,8 +115,8 @@ func (f *fleet) lose(name string) {
 // slot gives a machine a slot of a group, whatever the rules say.
 func (f *fleet) slot(group, name string, phase slots.Phase, failed string) {
 	r := slots.Record{
-		ID: "id-" + name, Group: group, Hostname: name, Stage: stageOf(name), TakenBy: slots.TakenByAgent,
-		Phase: phase, Since: f.now, PhaseSince: f.now, Failed: failed,
+		Request: slots.Request{ID: "id-" + name, Group: group, Hostname: name, Stage: stageOf(name), TakenBy: slots.TakenByAgent, Since: f.now},
+		Phase:   phase, PhaseSince: f.now, Failed: failed,
 	}
 	if strings.HasPrefix(group, "unit-") {
 		r.Home, r.TakenBy, r.Reason = "web", slots.TakenByRestart, "restart of nginx.service"

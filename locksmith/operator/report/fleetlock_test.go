@@ -21,8 +21,8 @@ func TestFleetLockClientThatHasHadItsSlotForADay(t *testing.T) {
 		"it has gone silent during a pause": {slots.RefusedRequests{Code: reason.Paused, Last: now.Add(-time.Hour)}, true},
 	} {
 		r := &slots.Record{
-			ID: "a", Group: "default", TakenBy: slots.TakenByFleetLock, Phase: slots.Held,
-			Since: now.Add(-24 * time.Hour), PhaseSince: now.Add(-time.Minute), Refused: c.refused,
+			Request: slots.Request{ID: "a", Group: "default", TakenBy: slots.TakenByFleetLock, Since: now.Add(-24 * time.Hour)},
+			Phase:   slots.Held, PhaseSince: now.Add(-time.Minute), Refused: c.refused,
 		}
 		if got := diagnoseSlot(r, false, time.Hour, now); (got != nil) != c.wantStuck {
 			t.Errorf("%s: the problem is %+v, want one: %v", name, got, c.wantStuck)

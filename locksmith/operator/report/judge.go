@@ -40,6 +40,7 @@ type judge struct {
 	monitored bool                     // some agent is alive, and confirms that silent machines are missing
 
 	scenario plan.Scenario
+	home     string   // of restarts
 	goesOn   bool     // some machine needs nobody
 	tooLate  []string // machines that cannot begin before the expiry
 }
@@ -57,12 +58,12 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 		Report: r, view: v, fleet: fleet, stuckAfter: time.Duration(v.StuckAfterSeconds) * time.Second,
 		plan: plan.Of(fleet, v.Group, r.Now), planned: machine.Index[*plan.Machine]{}, pending: machine.Index[*Machine]{},
 	}
-	j.scenario = plan.Scenario{Group: SlotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual), Asking: make([]slots.Record, 0, v.Pending)}
+	j.scenario = plan.Scenario{Group: SlotGroup(&v.Rollout), Each: cmp.Or(r.Usual, assumedUsual), Asking: make([]plan.Arrival, 0, v.Pending)}
 	j.openings = firstOpenings(fleet.Groups[v.Group], later(r.Now, r.Begins), v.Expires)
 	if v.Unit != "" {
-		j.scenario.Home = v.Group
+		j.home = v.Group
 	}
-	j.scenario.IsStuck = func(down *slots.Record) bool { return j.diagnoseDown(down) != nil }
+	j.scenario.Stays = func(o *slots.Obstacle) bool { return o.Cause != slots.NotDone && j.diagnoseDown(o) != nil }
 	for i, m := range j.plan.Machines {
 		j.planned.Set(m.Identity(), &j.plan.Machines[i])
 	}
@@ -129,8 +130,8 @@ func (j *judge) doubtEnd(name string) {
 // doubtOtherHolders notes the machines outside the rollout that are down for unusually long, although they are not stuck yet.
 func (j *judge) doubtOtherHolders() {
 	for _, r := range j.fleet.Down() {
-		isOverdue := r.IsAbsent() || j.Usual > 0 && j.Now.Sub(r.Since) > plan.Overdue*j.Usual
-		if isOverdue && j.pending.Get(r.Identity()) == nil && j.competes(&r) && j.diagnoseDown(&r) == nil {
+		isOverdue := r.Slot == nil || j.Usual > 0 && j.Now.Sub(r.Since) > plan.Overdue*j.Usual
+		if isOverdue && j.pending.Get(r.Identity()) == nil && j.competes(r) && j.diagnoseDown(r) == nil {
 			j.doubtEnd(r.Name())
 		}
 	}
@@ -152,7 +153,7 @@ func (j *judge) members() machine.Index[string] {
 // add diagnoses a pending machine, and gives it its part in the scenario.
 func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 	seen := j.planned.Get(m.Identity())
-	r := slots.Record{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Member: member, Group: j.scenario.Group, Home: j.scenario.Home}
+	r := slots.Request{ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Member: member, Group: j.scenario.Group, Home: j.home}
 	if seen != nil {
 		m.Hold = seen.Hold
 	}
@@ -184,22 +185,23 @@ func (j *judge) add(m *Machine, progress *rollout.Progress, member string) {
 		j.expect(later(j.Now, j.beginning(m, seen).Add(j.Usual)))
 		return
 	}
-	r.Priority, r.Since, r.PhaseSince = seen.Priority, j.Begins, later(j.Now, j.Begins)
-	if opens := j.openings.Get(m.Identity()); opens.After(r.PhaseSince) {
-		r.PhaseSince = opens
+	r.Priority, r.Since = seen.Priority, j.Begins
+	joins := later(j.Now, j.Begins)
+	if opens := j.openings.Get(m.Identity()); opens.After(joins) {
+		joins = opens
 		if m.Why == "" {
 			m.because(reason.Window, "closed, on the machine or for the group")
 		}
 	}
-	if r.PhaseSince = later(r.PhaseSince, progress.Opens); j.Unit == "" && !j.passesSchedule(seen) {
-		r.PhaseSince = later(r.PhaseSince, seen.Opens)
+	if joins = later(joins, progress.Opens); j.Unit == "" && !j.passesSchedule(seen) {
+		joins = later(joins, seen.Opens)
 	}
-	if !r.PhaseSince.Before(j.Expires) {
+	if !joins.Before(j.Expires) {
 		j.tooLate = append(j.tooLate, m.Name)
 		j.scenario.Awaited = append(j.scenario.Awaited, r)
 		return
 	}
-	j.scenario.Asking = append(j.scenario.Asking, r)
+	j.scenario.Asking = append(j.scenario.Asking, plan.Arrival{Request: r, At: joins})
 }
 
 // passesSchedule reports whether a machine's own request waits for another, scheduled rollout, while this rollout has yet
@@ -260,7 +262,7 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname}
 	var general *Problem
 	if seen != nil && seen.Holder != nil { // of a failed drain, the progress tells: the status may be of an earlier attempt
-		general = j.diagnoseDown(seen.Holder)
+		general = j.diagnoseDown(seen.Holder.Obstacle())
 	} else if seen != nil {
 		general = diagnoseUrgent(j.Group, seen, j.stuckAfter, j.Now)
 	}
@@ -413,16 +415,17 @@ func (j *judge) command(verb string, m *Machine) string {
 }
 
 // diagnoseDown returns the problem of a machine that the limits count, or nil if it will come back.
-func (j *judge) diagnoseDown(r *slots.Record) *Problem {
-	switch {
-	case r.Phase == slots.Missing:
+func (j *judge) diagnoseDown(o *slots.Obstacle) *Problem {
+	switch r := o; {
+	case r.Cause == slots.Missing:
 		missing := &plan.Machine{ID: r.ID, Hostname: r.Hostname, Standing: plan.Missing, Since: r.Since, Forget: r.ForgetCommand()}
 		return diagnoseUrgent(r.Group, missing, j.stuckAfter, j.Now)
-	case r.Phase == slots.Silent:
+	case r.Cause == slots.Silent:
 		return nil
-	case r.IsAbsent():
+	case r.Slot == nil:
 		return j.diagnoseUnhealthy(j.planned.Get(r.Identity()))
 	}
+	r := o.Slot
 	seen := j.planned.Get(r.Identity())
 	hasAgent := seen == nil || seen.State != ""
 	if hasAgent && ServesRetry(&j.view.Rollout, r) && j.isRetrying(j.pending.Get(r.Identity())) {
@@ -446,7 +449,7 @@ type awaited struct {
 func (j *judge) awaitOthers() (all []awaited) {
 	for i := range j.plan.Machines {
 		m := &j.plan.Machines[i]
-		isLater := func(r slots.Record) bool { return r.Stage > m.Stage }
+		isLater := func(r plan.Arrival) bool { return r.Stage > m.Stage }
 		if j.pending.Get(m.Identity()) != nil || !j.isAwaited(m) || !slices.ContainsFunc(j.scenario.Asking, isLater) {
 			continue
 		}
@@ -456,7 +459,7 @@ func (j *judge) awaitOthers() (all []awaited) {
 		}
 		isHeldUp := m.Failed || m.Unhealthy || m.IsAbsent() || m.Standing == plan.Kept && m.Opens.IsZero()
 		if p != nil || j.awaitsCancel(m) {
-			r := slots.Record{ID: m.ID, Hostname: m.Hostname, Group: j.scenario.Group, Home: j.scenario.Home, Stage: m.Stage}
+			r := slots.Request{ID: m.ID, Hostname: m.Hostname, Group: j.scenario.Group, Home: j.home, Stage: m.Stage}
 			j.scenario.Awaited = append(j.scenario.Awaited, r)
 		} else if isHeldUp {
 			j.doubtEnd(m.Name())
@@ -489,7 +492,10 @@ func (j *judge) diagnoseAwaited(m *plan.Machine) *Problem {
 
 // foresee runs the scenario, and returns the machines that get no slot.
 func (j *judge) foresee() (never []plan.Machine) {
-	turns, never := j.scenario.Run(j.fleet, j.Now)
+	turns, refused := j.scenario.Run(j.fleet, j.Now)
+	for _, turn := range refused {
+		never = append(never, plan.Waiting(turn))
+	}
 	if len(turns) > 0 && !turns[0].At.Before(j.Expires) {
 		for _, t := range turns {
 			j.tooLate = append(j.tooLate, j.pending.Get(t.Identity()).Name)
@@ -513,8 +519,8 @@ func (j *judge) foresee() (never []plan.Machine) {
 func (j *judge) blame(never []plan.Machine, others []awaited) {
 	j.Problems = append(j.Problems, j.groupProblems()...)
 	for _, r := range j.fleet.Down() {
-		isBlamed := j.hasProblem(r.Identity()) || (!r.IsAbsent() && j.pending.Get(r.Identity()) != nil)
-		if p := j.diagnoseDown(&r); p != nil && !isBlamed && j.competes(&r) {
+		isBlamed := j.hasProblem(r.Identity()) || (r.Slot != nil && j.pending.Get(r.Identity()) != nil)
+		if p := j.diagnoseDown(r); p != nil && !isBlamed && j.competes(r) {
 			j.Problems = append(j.Problems, *p)
 		}
 	}
@@ -536,7 +542,7 @@ func (j *judge) hasProblem(m machine.Identity) bool {
 }
 
 // competes reports whether a machine that is down counts against a limit of the rollout's machines.
-func (j *judge) competes(r *slots.Record) bool {
+func (j *judge) competes(r *slots.Obstacle) bool {
 	return r.Group == j.Group || r.Group == j.scenario.Group || r.IsOfGroup(j.Group) || r.Member != "" || j.fleet.Policy != slots.Policy{}
 }
 

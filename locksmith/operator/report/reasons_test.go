@@ -15,7 +15,7 @@ import (
 )
 
 // waits makes a machine want a reboot of its own, and wait for a reason.
-func (f *fleet) waits(name, state string, why reason.Reason) {
+func (f *fleet) waits(name string, state slots.AgentState, why reason.Reason) {
 	f.agent(name, func(s *slots.Status) {
 		s.State, s.Wanted, s.Reasons, s.Blocked, s.Opens = state, "an update", reason.List{why}, []string{why.String()}, why.Until
 	})
@@ -24,8 +24,8 @@ func (f *fleet) waits(name, state string, why reason.Reason) {
 // stayUp gives a machine the slot of a drain that was undone.
 func (f *fleet) stayUp(name string, phase slots.Phase, failed string) {
 	f.put("/slots/holders/web/id-"+name, slots.Record{
-		ID: "id-" + name, Hostname: name, Stage: stageOf(name), TakenBy: slots.TakenByAgent,
-		Phase: phase, Since: f.now, PhaseSince: f.now, Failed: failed, StayedUp: true,
+		Request: slots.Request{ID: "id-" + name, Hostname: name, Stage: stageOf(name), TakenBy: slots.TakenByAgent, Since: f.now},
+		Phase:   phase, PhaseSince: f.now, Failed: failed, StayedUp: true,
 	})
 }
 
@@ -134,7 +134,7 @@ func TestUnhealthyCanary(t *testing.T) {
 func TestKernelWithoutACanary(t *testing.T) {
 	f := newFleet(t, connect(t), "canary", "a")
 	f.start(rollout.Request{Names: []string{"a"}, Kernel: "6.12"})
-	w := slots.Record{ID: "id-a", Hostname: "a", Stage: 1, Kernel: "6.12", Distribution: "debian", Since: f.now}
+	w := slots.Request{ID: "id-a", Hostname: "a", Stage: 1, Kernel: "6.12", Distribution: "debian", Since: f.now}
 	testenv.Must(t, f.group.Enqueue(t.Context(), f.lease, w))
 	f.want(f.after(0), report.Running)
 	f.want(f.after(late), report.Stuck, "a stuck|no canary has run kernel 6.12")

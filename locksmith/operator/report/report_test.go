@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/agent"
 	"github.com/coordd/coordd/locksmith/internal/window"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/operator/report"
@@ -61,7 +60,7 @@ func TestExpectedEnd(t *testing.T) {
 		},
 		"blocked, silent or overdue": func(f *fleet) {
 			f.start(rollout.Request{})
-			f.kept("a", agent.Blocked.String(), "no quorum", time.Time{})
+			f.kept("a", slots.AgentBlocked, "no quorum", time.Time{})
 			f.silence("b")
 			f.goDown("c")
 			for after, want := range map[time.Duration]string{usual: "a b", 13 * time.Minute: "a b c"} {
@@ -72,7 +71,7 @@ func TestExpectedEnd(t *testing.T) {
 		},
 		"a machine's window": func(f *fleet) {
 			f.start(rollout.Request{Names: []string{"a"}})
-			f.kept("a", agent.Closed.String(), "the window is closed", f.now.Add(30*time.Hour))
+			f.kept("a", slots.AgentClosed, "the window is closed", f.now.Add(30*time.Hour))
 			r := f.after(10 * time.Hour)
 			f.want(r, report.Running)
 			f.wantEnd(r, 30*time.Hour+usual)
@@ -220,27 +219,27 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.want(f.after(late), report.Stuck, "canary missing|forget canary")
 		},
 		"an unhealthy canary that is skipped and unlocked": func(f *fleet) {
-			f.agent("canary", func(s *slots.Status) { s.State = agent.Failed.String() })
+			f.agent("canary", func(s *slots.Status) { s.State = slots.AgentFailed })
 			f.start(rollout.Request{})
 			f.leaveOut("canary")
 			f.want(f.after(late), report.Stuck, "canary stuck|counts as down|--group web forget canary")
 		},
 		"a failed machine that recovers": func(f *fleet) {
 			f.agent("canary", func(s *slots.Status) {
-				s.State, s.Blocked = agent.Failed.String(), []string{"all checks pass; they must pass for 10s"}
+				s.State, s.Blocked = slots.AgentFailed, []string{"all checks pass; they must pass for 10s"}
 			})
 			f.start(rollout.Request{Names: []string{"canary"}})
 			f.want(f.after(late), report.Running)
 		},
 		"a blocked canary outside the rollout": func(f *fleet) {
 			f.start(rollout.Request{})
-			f.kept("canary", agent.Blocked.String(), "an inhibitor", time.Time{})
+			f.kept("canary", slots.AgentBlocked, "an inhibitor", time.Time{})
 			f.want(f.after(time.Minute), report.Running)
 			f.want(f.after(late), report.Stuck, "canary stuck|an inhibitor")
 		},
 		"blocked": func(f *fleet) {
 			f.start(rollout.Request{Names: []string{"a"}, StuckAfter: time.Hour})
-			f.kept("a", agent.Blocked.String(), "an inhibitor", time.Time{})
+			f.kept("a", slots.AgentBlocked, "an inhibitor", time.Time{})
 			f.want(f.after(late), report.Running)
 			f.want(f.after(61*time.Minute), report.Stuck, "a stuck|blocked for more than 1h: an inhibitor|--group web explain a")
 		},
@@ -283,7 +282,7 @@ func TestProblemsOfTheGroup(t *testing.T) {
 		},
 		"a window after the expiry": func(f *fleet) {
 			f.start(rollout.Request{Names: []string{"a"}})
-			f.kept("a", agent.Closed.String(), "the window is closed", f.now.AddDate(0, 0, 6))
+			f.kept("a", slots.AgentClosed, "the window is closed", f.now.AddDate(0, 0, 6))
 			f.want(f.after(0), report.Stuck, "expires before the turn of a|rollout cancel ID")
 		},
 		"a soak beyond the expiry": func(f *fleet) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
-	"github.com/coordd/coordd/locksmith/internal/agent"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/rollout"
@@ -47,8 +46,8 @@ func TestUpdates(t *testing.T) {
 			f.allowUpdates("canary", "a", "b", "c")
 			for name, failure := range map[string]string{"canary": "status 100", "a": "status 100", "b": ""} {
 				f.put("/slots/holders/web/id-"+name, slots.Record{
-					ID: "id-" + name, Group: "web", Hostname: name, Stage: stageOf(name), TakenBy: slots.TakenByAgent,
-					Phase: slots.Verifying, Updated: true, Failed: failure,
+					Request: slots.Request{ID: "id-" + name, Group: "web", Hostname: name, Stage: stageOf(name), TakenBy: slots.TakenByAgent},
+					Phase:   slots.Verifying, Updated: true, Failed: failure,
 				})
 			}
 			f.warnsAtStart(rollout.Request{Update: true}, warning, true)
@@ -71,7 +70,7 @@ func TestRolloutsOnly(t *testing.T) {
 	awaits := reason.Reason{Code: reason.AwaitsRollout, Subject: "web"}
 	run(t, map[string]func(*fleet){
 		"a canary outside the rollout waits for one": func(f *fleet) {
-			f.waits("canary", agent.Blocked.String(), awaits)
+			f.waits("canary", slots.AgentBlocked, awaits)
 			f.policy(slots.Policy{RolloutsOnly: true})
 			q := rollout.Request{Names: []string{"a"}}
 			f.warnsAtStart(q, "canary is of an earlier stage and needs a reboot", true)
@@ -79,7 +78,7 @@ func TestRolloutsOnly(t *testing.T) {
 			f.want(f.after(late), report.Running)
 		},
 		"a canary in the rollout has yet to notice it": func(f *fleet) {
-			f.waits("canary", agent.Blocked.String(), awaits)
+			f.waits("canary", slots.AgentBlocked, awaits)
 			f.start(rollout.Request{})
 			f.want(f.after(time.Minute), report.Running)
 		},

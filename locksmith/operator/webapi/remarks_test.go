@@ -18,7 +18,7 @@ func TestCommandsAndRoutesWarnAlike(t *testing.T) {
 	ctx := t.Context()
 	m := start(t, nil)
 	m.fill(t)
-	failed, err := json.Marshal(slots.Record{ID: "id-1", Hostname: "web-1", Phase: slots.Verifying, Updated: true, Failed: "dpkg"})
+	failed, err := json.Marshal(slots.Record{Request: slots.Request{ID: "id-1", Hostname: "web-1"}, Phase: slots.Verifying, Updated: true, Failed: "dpkg"})
 	testenv.Must(t, err)
 	_, err = m.client.Put(ctx, slots.DefaultPrefix+"/slots/holders/web/id-1", string(failed))
 	testenv.Must(t, err)

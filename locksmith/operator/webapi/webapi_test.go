@@ -105,7 +105,7 @@ func get[T any](t testing.TB, m *member, request string) (document T) {
 func (m *member) fill(t testing.TB) (fence int64) {
 	t.Helper()
 	now := time.Now().UTC()
-	slot, err := m.web.Acquire(t.Context(), slots.Record{ID: "id-1", Hostname: "web-1", Reason: "a new kernel", Since: now})
+	slot, err := m.web.Acquire(t.Context(), slots.Request{ID: "id-1", Hostname: "web-1", Reason: "a new kernel", Since: now})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func (m *member) fill(t testing.TB) (fence int64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := m.web.Enqueue(t.Context(), lease.ID, slots.Record{ID: "id-2", Hostname: "web-2", Since: now}); err != nil {
+	if err := m.web.Enqueue(t.Context(), lease.ID, slots.Request{ID: "id-2", Hostname: "web-2", Since: now}); err != nil {
 		t.Fatal(err)
 	}
 	closed := slots.Status{ID: "id-3", Hostname: "web-3", State: "closed", Since: now, Wanted: "a new kernel", Blocked: []string{"closed until Saturday"}}

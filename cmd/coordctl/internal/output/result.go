@@ -17,7 +17,7 @@ type Formats string
 // The sets of formats that commands support.
 const (
 	SimpleFormat   Formats = "simple"
-	RecordFormats  Formats = "json, simple" // see cli.Request.Record
+	RecordFormats  Formats = "json, simple" // see cli.Request.SlotRequest
 	PlainFormats   Formats = "fields, json, simple"
 	TableFormats   Formats = "fields, json, simple, table"
 	MessageFormats Formats = "fields, json, protobuf, simple"

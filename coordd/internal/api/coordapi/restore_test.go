@@ -158,7 +158,7 @@ func TestRestoreSkipsCoordination(t *testing.T) {
 		if _, err := group.SetMax(t.Context(), 2); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := group.Acquire(t.Context(), slots.Record{ID: "a/b", TakenBy: slots.TakenByAgent}); err != nil {
+		if _, err := group.Acquire(t.Context(), slots.Request{ID: "a/b", TakenBy: slots.TakenByAgent}); err != nil {
 			t.Fatal(err)
 		}
 		if err := group.Report(t.Context(), clientv3.NoLease, slots.Status{ID: "a", Hostname: "h", State: "idle"}); err != nil {

@@ -18,7 +18,7 @@ import (
 // Files in the state directory.
 const (
 	lastRebootFile = "last-reboot" // a LastReboot
-	claimFile      = "slot"        // see slots.Record.Claim
+	claimFile      = "slot"        // see slots.Request.Claim
 	machineFile    = "machine"     // a State
 	RebootsFile    = "reboots"     // the number of reboots in a row
 )
@@ -29,7 +29,7 @@ type Journal struct {
 	State
 
 	IsFirst bool   // no earlier agent has run in this boot
-	Claim   string // of the last slot that the agent requested, see slots.Record; "": none
+	Claim   string // of the last slot that the agent requested, see slots.Request; "": none
 
 	RebootList RebootList // change it with [Journal.SetRebootList]
 

@@ -95,7 +95,7 @@ func (p *Participant) whyNotRestart(ctx context.Context, t *task, now time.Time)
 }
 
 func (p *Participant) restartRequest(t *task) *admission.Request {
-	r := &admission.Request{Record: p.Self, Way: rules.RolloutRestart, IsRepair: p.Journal.IsUnhealthy()}
+	r := &admission.Request{SlotRequest: p.Self, Way: rules.RolloutRestart, IsRepair: p.Journal.IsUnhealthy()}
 	r.Unit, r.BootID, r.Home, r.Since, r.TakenBy = t.Rollout.Unit, p.BootID, p.Group.Name(), t.turnSince.UTC(), slots.TakenByRestart
 	r.Stage, r.Priority = t.Target.Stage, 0
 	if r.Stage == t.Rollout.FirstStage { // it has no canaries in this rollout

@@ -52,8 +52,8 @@ type Machine interface {
 	PackageManager(unit string) host.PackageManager // prepares the updates of a shipped unit
 
 	// Silence silences the machine's alerts, or extends that. Unsilence ends it. Without the setting, both do nothing.
-	Silence(ctx context.Context, self slots.Record, why string) error
-	Unsilence(ctx context.Context, self slots.Record, isHealthy bool) error
+	Silence(ctx context.Context, self slots.Request, why string) error
+	Unsilence(ctx context.Context, self slots.Request, isHealthy bool) error
 
 	// Reboot requests the reboot. nil means that the machine goes down,
 	// [bus.ErrUncertain] that it may, and any other error that it does not.

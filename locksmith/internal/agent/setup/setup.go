@@ -36,7 +36,7 @@ type Setup struct {
 	Schedule *window.Schedule
 	StateDir statedir.Dir
 	Log      *slog.Logger
-	Self     slots.Record // the machine: ID, Hostname, Zone, Stage and Priority
+	Self     slots.Request // the machine: ID, Hostname, Zone, Stage and Priority
 
 	Candidates handover.Candidates // of the services under lock-leader@
 

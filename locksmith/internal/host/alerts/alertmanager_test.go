@@ -66,21 +66,21 @@ func TestBlockerSeesThroughSilencesOfAgents(t *testing.T) {
 	ask := func() []string {
 		return blocks(t, config.Blockers{Alertmanager: config.Prometheus{URL: url + "?filter=site=a", Ignore: "RackDown"}})
 	}
-	down := func(self slots.Record, name string) {
+	down := func(self slots.Request, name string) {
 		post("alerts", fmt.Sprintf(`[{"labels":{"alertname":%q,"instance":%q,"site":"a"}}]`, name, self.Hostname))
 		testenv.Must(t, alerts.Silencing(url).Silence(t.Context(), self, "a test"))
 	}
 	const hostDown, diskFull = `alertmanager: alert "HostDown" is firing`, `alertmanager: alert "DiskFull" is firing`
 	down(alerts.Web1, "HostDown")
 	hosttest.Expect(t, ask(), hostDown)
-	down(slots.Record{ID: "other", Hostname: alerts.Web1.Hostname}, "DiskFull") // two agents have silenced both alerts
+	down(slots.Request{ID: "other", Hostname: alerts.Web1.Hostname}, "DiskFull") // two agents have silenced both alerts
 	hosttest.Expect(t, ask(), diskFull, hostDown)
 
 	post("silences", fmt.Sprintf(`{"matchers":[{"name":"alertname","value":"DiskFull","isRegex":false}], "createdBy":"locksmith", "comment":"known",
 		"startsAt":"2020-01-01T00:00:00Z", "endsAt":%q}`, time.Now().Add(time.Hour).Format(time.RFC3339)))
 	hosttest.Expect(t, ask(), hostDown)
 	for i := range alerts.MaxLookups {
-		down(slots.Record{ID: "id", Hostname: fmt.Sprint("db", i)}, "HostDown")
+		down(slots.Request{ID: "id", Hostname: fmt.Sprint("db", i)}, "HostDown")
 	}
 	hosttest.Expect(t, ask(), fmt.Sprintf("%s %d times", hostDown, alerts.MaxLookups+1))
 

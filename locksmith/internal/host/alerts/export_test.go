@@ -63,7 +63,7 @@ func StartAlertmanager(t *testing.T, yaml string) (url string, post func(path, b
 	}
 }
 
-var Web1 = slots.Record{ID: "id", Hostname: "web1.example"}
+var Web1 = slots.Request{ID: "id", Hostname: "web1.example"}
 
 // Silencing returns a new silencer, as after a restart of the agent.
 func Silencing(url string) Silencer {

@@ -29,7 +29,7 @@ type Silencer struct{ Settings *config.Silence }
 
 // Silence makes this machine's silence in Alertmanager, or extends it to silence.duration from now. It does nothing
 // without silence.url. All times are those of Alertmanager's clock.
-func (m Silencer) Silence(ctx context.Context, self slots.Record, why string) error {
+func (m Silencer) Silence(ctx context.Context, self slots.Request, why string) error {
 	c := m.Settings
 	if !c.IsSet() {
 		return nil
@@ -69,7 +69,7 @@ func (m Silencer) Silence(ctx context.Context, self slots.Record, why string) er
 
 // Unsilence expires this machine's silence. If the machine is healthy and alerts under the silence still fire, it
 // shortens the silence to alertLag instead. It does nothing without silence.url, and only reads if there is no silence.
-func (m Silencer) Unsilence(ctx context.Context, self slots.Record, isHealthy bool) error {
+func (m Silencer) Unsilence(ctx context.Context, self slots.Request, isHealthy bool) error {
 	c := m.Settings
 	if !c.IsSet() {
 		return nil
@@ -99,7 +99,7 @@ func (m Silencer) Unsilence(ctx context.Context, self slots.Record, isHealthy bo
 
 // CheckSilence returns the matchers of a machine, and an error unless Alertmanager lists its silences. It changes
 // nothing, so it does not prove that the agent may write.
-func CheckSilence(ctx context.Context, c *config.Silence, self slots.Record) (config.Matchers, error) {
+func CheckSilence(ctx context.Context, c *config.Silence, self slots.Request) (config.Matchers, error) {
 	matchers, err := c.MatchersFor(self.Hostname)
 	if err != nil {
 		return nil, fmt.Errorf("silence.matchers: %w", err)
@@ -115,7 +115,7 @@ func silenceServer(c *config.Silence) alertmanager {
 }
 
 // creatorOf identifies a machine. Clones may share the ID, and host names repeat.
-func creatorOf(self slots.Record) string {
+func creatorOf(self slots.Request) string {
 	return fmt.Sprintf("%s%s (%s)", agentCreator, self.Hostname, self.ID)
 }
 
@@ -143,7 +143,7 @@ func (s *silence) until(end time.Time) silence {
 
 // silencesOf returns the silences of a machine that have not expired, and the server's time. It leaves out those whose
 // end a person has moved.
-func (a alertmanager) silencesOf(ctx context.Context, self slots.Record) (own []silence, now time.Time, err error) {
+func (a alertmanager) silencesOf(ctx context.Context, self slots.Request) (own []silence, now time.Time, err error) {
 	all, now, err := a.silences(ctx)
 	if err != nil {
 		return nil, now, fmt.Errorf("alertmanager: read the silences: %w", err)

@@ -98,7 +98,7 @@ func TestSilenceIsExtendedAndEnded(t *testing.T) {
 		t.Errorf("the silence %s was replaced by %s", first.ID, again.ID)
 	}
 
-	clone, namesake := slots.Record{ID: Web1.ID, Hostname: "web2"}, slots.Record{ID: "other", Hostname: Web1.Hostname}
+	clone, namesake := slots.Request{ID: Web1.ID, Hostname: "web2"}, slots.Request{ID: "other", Hostname: Web1.Hostname}
 	testenv.Must(t, Silencing(url).Silence(ctx, clone, ""))
 	testenv.Must(t, h.Unsilence(ctx, namesake, false))
 	expectSilences(t, url, 30*time.Minute, time.Hour)

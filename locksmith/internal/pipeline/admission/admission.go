@@ -35,7 +35,7 @@ type Controller struct {
 	Candidates handover.Candidates // of the services under lock-leader@
 
 	// Binding returns the rollouts that keep a machine from rebooting.
-	Binding func(context.Context, slots.Record, time.Time) (reason.List, error)
+	Binding func(context.Context, slots.Request, time.Time) (reason.List, error)
 	// Staggered has the large rollouts in which the machine joins the queue later.
 	Staggered reason.List
 	// Blocks asks the blockers of some rules.
@@ -121,7 +121,7 @@ func (c *Controller) Brakes(ctx context.Context, r *Request, slot *slots.Slot, n
 	if c.Binding == nil || !obeyed.has(rules.Rollout) {
 		return nil, nil
 	}
-	bindings, err := c.Binding(ctx, r.Record, now)
+	bindings, err := c.Binding(ctx, r.SlotRequest, now)
 	return r.boundBy(bindings), err
 }
 
@@ -141,7 +141,7 @@ func (c *check) findRepair(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if is, err := c.Group.IsRepair(ctx, c.request.Record); !is || err != nil {
+	if is, err := c.Group.IsRepair(ctx, c.request.SlotRequest); !is || err != nil {
 		return false
 	}
 	c.rules = slices.DeleteFunc(c.rules, rules.RepairIgnores)
@@ -171,7 +171,7 @@ func (c *check) group(ctx context.Context) (why reason.List) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	want := c.request.Record
+	want := c.request.SlotRequest
 	want.Since = time.Time{} // a command would begin the soak again each time
 	objections, err := c.Group.Objections(ctx, want, c.now)
 	if err != nil {

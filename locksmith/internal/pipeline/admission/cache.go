@@ -66,7 +66,7 @@ func (c *check) read(ctx context.Context, into *terms) error {
 		}
 	}
 	if c.Binding != nil && c.rules.has(rules.Rollout) {
-		binding, err := c.Binding(ctx, c.request.Record, c.now)
+		binding, err := c.Binding(ctx, c.request.SlotRequest, c.now)
 		if err != nil {
 			return err
 		}

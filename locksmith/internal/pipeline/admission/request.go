@@ -8,9 +8,12 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// SlotRequest is the part of a request that the store gets.
+type SlotRequest = slots.Request
+
 // Request asks that a machine or one of its units may go down.
 type Request struct {
-	slots.Record // the machine, what it goes down for, and since when it asks
+	SlotRequest // the machine, what it goes down for, and since when it asks
 
 	Way      rules.Way
 	Obey     []rules.Rule // rules to enforce, where the default is a warning

@@ -34,7 +34,7 @@ func TestClaimsFollowTheMember(t *testing.T) {
 	store, member := behindNAT(t)
 	renew := func(machine, setting, program string, want ...string) {
 		t.Helper()
-		g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: machine}, Setting: setting, fake: running(program, "0::/")}
+		g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Request{ID: machine}, Setting: setting, fake: running(program, "0::/")}
 		p, err := g.Locate(t.Context())
 		testenv.Must(t, err)
 		testenv.Must(t, g.Renew(t.Context(), p))
@@ -72,22 +72,22 @@ func claimants(t *testing.T, store *clientv3.Client) (all []string) {
 // A machine leaves a detected claim behind when it is reinstalled or renamed. That does not show that the member has moved away.
 func TestFormerDetectionDoesNotFreeTheMachine(t *testing.T) {
 	for name, c := range map[string]struct {
-		former  slots.Record
+		former  slots.Request
 		peerURL string
 	}{
-		"reinstalled, and the name does not resolve": {slots.Record{ID: "old", Hostname: "db-1"}, "http://no..name:2380"},
-		"renamed, and the member is not found":       {slots.Record{ID: "new", Hostname: "before"}, "http://203.0.113.1:2380"},
+		"reinstalled, and the name does not resolve": {slots.Request{ID: "old", Hostname: "db-1"}, "http://no..name:2380"},
+		"renamed, and the member is not found":       {slots.Request{ID: "new", Hostname: "before"}, "http://203.0.113.1:2380"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			store, member := behindNAT(t)
-			renew := func(machine slots.Record, program string) *Placement {
+			renew := func(machine slots.Request, program string) *Placement {
 				g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: machine, fake: running(program, "0::/")}
 				p, err := g.Locate(t.Context())
 				testenv.Must(t, err)
 				testenv.Must(t, g.Renew(t.Context(), p))
 				return p
 			}
-			present := slots.Record{ID: "new", Hostname: "db-1"}
+			present := slots.Request{ID: "new", Hostname: "db-1"}
 			renew(c.former, "coordd")
 			renew(present, "coordd")
 
@@ -112,7 +112,7 @@ func TestReplacedClaimLeavesTheOthers(t *testing.T) {
 	claim("one/old", "vm", "host operator", "vm operator")
 	claim("one/vm", "vm", "host operator", "vm operator")
 
-	g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: "new"}, Setting: "one"}
+	g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Request{ID: "new"}, Setting: "one"}
 	p, err := g.Locate(t.Context())
 	testenv.Must(t, err)
 	testenv.Must(t, g.Renew(t.Context(), p))
@@ -155,7 +155,7 @@ func TestStaleClaimIsForgottenAlone(t *testing.T) {
 func TestProxyHidesTheMembers(t *testing.T) {
 	store, member := behindNAT(t)
 	agent := func(id, setting string) *Guard {
-		g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: id}, Setting: setting, fake: running("nginx", "0::/")}
+		g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Request{ID: id}, Setting: setting, fake: running("nginx", "0::/")}
 		p, err := g.Locate(t.Context())
 		testenv.Must(t, err)
 		testenv.Must(t, g.Renew(t.Context(), p))
@@ -172,7 +172,7 @@ func TestProxyHidesTheMembers(t *testing.T) {
 
 func TestRequiredClaims(t *testing.T) {
 	store, _ := behindNAT(t)
-	g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: "a"}, Strict: true, fake: running("nginx", "0::/")}
+	g := &Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Request{ID: "a"}, Strict: true, fake: running("nginx", "0::/")}
 	expect(t, g.Check(t.Context()).Sentences())
 	testenv.Must(t, slots.NewFleet(store, g.Prefix).RequireMemberClaims(t.Context(), true))
 	expect(t, g.Check(t.Context()).Sentences(),

@@ -71,7 +71,7 @@ func (s *trio) take(i int) *slots.Slot {
 	name := s.Members[i].Name
 	group, err := slots.NewGroup(s.store, slots.DefaultPrefix, name)
 	testenv.Must(s.T, err)
-	slot, err := group.Acquire(s.Context(), slots.Record{ID: name, Member: name, TakenBy: slots.TakenByRestart})
+	slot, err := group.Acquire(s.Context(), slots.Request{ID: name, Member: name, TakenBy: slots.TakenByRestart})
 	testenv.Must(s.T, err)
 	return slot
 }
@@ -80,7 +80,7 @@ func (s *trio) take(i int) *slots.Slot {
 func (s *trio) await(i int, want string) {
 	s.Helper()
 	name := s.Members[i].Name
-	g := &Guard{Store: s.store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: name}, Unit: "store.service", Stops: name}
+	g := &Guard{Store: s.store, Prefix: slots.DefaultPrefix, Machine: slots.Request{ID: name}, Unit: "store.service", Stops: name}
 	var got string
 	for range 5 {
 		if got = g.Check(s.Context()).String(); strings.Contains(got, want) && (want != "" || got == "") {
@@ -156,7 +156,7 @@ func TestRemoteMachine(t *testing.T) {
 	store, err := slots.NewClient(slots.ClientConfig{Endpoints: []string{coorddtest.Start(t)}})
 	testenv.Must(t, err)
 	defer store.Close()
-	own := Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Record{ID: "m1"}, Strict: true}
+	own := Guard{Store: store, Prefix: slots.DefaultPrefix, Machine: slots.Request{ID: "m1"}, Strict: true}
 	remote := own
 	remote.IsRemote = true
 	if why := remote.Check(t.Context()); why != nil {

@@ -28,7 +28,7 @@ const DefaultTimeout = 6 * statusTimeout
 type Guard struct {
 	Store    *clientv3.Client // nil: there is none
 	Prefix   string           // of the slots; "": there are no claims
-	Machine  slots.Record     // ID, Group, Hostname and BootID
+	Machine  slots.Request    // ID, Group, Hostname and BootID
 	Setting  string           // machine.store_member; "": auto
 	Unit     string           // "": the whole machine goes down
 	Stops    string           // --member: the member that the restart of Unit stops, auto or none; "": find out
@@ -41,7 +41,7 @@ type Guard struct {
 	fake *system // of tests
 }
 
-// Member returns the value for [slots.Record.Member]: a voter that the action may stop, or "". It writes nothing.
+// Member returns the value for [slots.Request.Member]: a voter that the action may stop, or "". It writes nothing.
 func (g *Guard) Member(ctx context.Context) (string, error) {
 	if g.isExempt() {
 		return "", nil
@@ -188,7 +188,7 @@ func (g *Guard) readSlots(ctx context.Context, p *Placement) (hasSlot bool, leav
 			continue
 		}
 		for _, m := range p.roster.Members {
-			isClaimed := slices.ContainsFunc(m.Claims, func(c slots.MemberClaim) bool { return c.IsOf(&h) })
+			isClaimed := slices.ContainsFunc(m.Claims, func(c slots.MemberClaim) bool { return c.IsOf(&h.Request) })
 			if m.Name == h.Member || isClaimed && !isHere(h) {
 				leaving[m.listed.ID] = h.Name() + " holds a slot; " + h.HowToRelease()
 			}

@@ -94,7 +94,7 @@ func (r *Roster) canSpare(n int) bool {
 // Claim records an operator's word that the machine with this id runs a member. If the member is given as MEMBER/OLD, that
 // replaces its claims for the machine with the id OLD.
 func (r *Roster) Claim(ctx context.Context, member, machine string) ([]slots.MemberClaim, error) {
-	if err := (slots.Record{ID: machine}).Check(); err != nil {
+	if err := (slots.Request{ID: machine}).Check(); err != nil {
 		return nil, err
 	}
 
@@ -154,7 +154,7 @@ func (r *Roster) declare(ctx context.Context, members []string, machine string, 
 				return nil, fmt.Errorf("%s claims member %s; if that is wrong, run: locksmithctl members forget %s", cmp.Or(c.Hostname, c.Machine), m.Name, input.ShellWord(m.ID))
 			}
 		}
-		c := r.claim(m, &slots.Record{ID: machine}, slots.ClaimOperator)
+		c := r.claim(m, &slots.Request{ID: machine}, slots.ClaimOperator)
 		c.IsLearner = false // nobody would renew it after a promotion
 		if !slices.Contains(added, c) {
 			added = append(added, c)
@@ -204,7 +204,7 @@ func (r *Roster) PresentClaims() (claims []slots.MemberClaim) {
 
 func (r *Roster) claims() []slots.MemberClaim { return slices.Concat(r.Stale, r.PresentClaims()) }
 
-func (r *Roster) claim(m *Member, machine *slots.Record, source slots.ClaimSource) slots.MemberClaim {
+func (r *Roster) claim(m *Member, machine *slots.Request, source slots.ClaimSource) slots.MemberClaim {
 	return slots.MemberClaim{
 		ClusterID: r.clusterID, MemberID: m.ID, Member: m.Name, IsLearner: m.IsLearner,
 		Machine: machine.ID, Hostname: machine.Hostname, Source: source,

@@ -1,0 +1,225 @@
+package slots
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/storeerr"
+)
+
+// loader reads the snapshot on which one request is decided. It decides nothing: it leaves out the machines that cannot
+// matter, and reads the whole list when in doubt. Only readBase is compared by the transaction that grants a slot.
+type loader struct {
+	group  *Group
+	asking []Request // several only through the v2 API. The loader adds what the store knows about their machines
+	stage  int       // the stages before this one matter
+
+	wholeList *Snapshot // nil until it is needed. It is read once for all attempts
+}
+
+func (g *Group) newLoader(want Request, on occasion) *loader {
+	want.Group = g.group
+	l := &loader{group: g, asking: []Request{want}}
+	if on == inQueue || on == objections {
+		l.stage = want.Stage
+	}
+	return l
+}
+
+func (l *loader) want() *Request { return &l.asking[0] }
+
+// uncompared returns an operation whose reads are no conditions of the commit of t.
+func (l *loader) uncompared(t *operation) *operation { return l.group.begin(t.ctx, t.what) }
+
+// readBase reads the terms, the holders of all groups and the claims of members. It also executes further reads.
+func (l *loader) readBase(t *operation, also ...clientv3.Op) (*Snapshot, error) {
+	g, home := l.group, l.want().Home
+	also = append(also, g.getClaims(),
+		clientv3.OpGet(g.prefix+missingPolicies, clientv3.WithPrefix()), clientv3.OpGet(g.prefix+ignoreMissing, clientv3.WithPrefix()))
+	if home != "" {
+		also = append(also, g.sibling(home).gets()...)
+	}
+
+	s, err := t.view(g.allHolders(), also...)
+	if err != nil {
+		return nil, err
+	}
+	if damage := s.Stops(home); damage != nil {
+		return nil, t.wrap(damage)
+	}
+
+	s.nameMember(l.want())
+	return s, l.locateLocks(t, s)
+}
+
+// requireCurrent makes the next commit fail if, since s was read, any group has granted a slot or begun to count its missing
+// machines. Holders that have left since then, and groups that have opted out, only free slots.
+func (t *operation) requireCurrent(s *Snapshot) {
+	t.require(clientv3.Compare(clientv3.CreateRevision(t.prefix+holders), "<", s.Revision+1).WithPrefix())
+	t.require(clientv3.Compare(clientv3.ModRevision(t.prefix+missingPolicies), "<", s.Revision+1).WithPrefix())
+}
+
+// afterGap is the time within which each agent reports again, or loses its status. A machine may be unable to report a failure
+// while the store is unreachable or full, and a restore brings back old reports. An agent whose report of a failure does not fit
+// into the store deletes its status, so that its machine counts as down.
+const afterGap = statusTTL + 10*time.Second
+
+// noteGap marks s as stale if this process has just seen such a gap, and the statuses of the machine's group count.
+func (l *loader) noteGap(t *operation, s *Snapshot) error {
+	home := l.group.sibling(cmp.Or(l.want().Home, l.group.group))
+	if !s.terms(home.group).Policy.CountsMissing() || time.Since(l.group.continuity.GapEnd()).Abs() >= afterGap {
+		return nil
+	}
+
+	// A group without agents, such as one of FleetLock clients, has no statuses to wait for.
+	listed, err := l.uncompared(t).list(home.count(entries))
+	s.isStale = listed.GetCount() > 0
+	return err
+}
+
+// addQueue adds a part of the group's queue to s, with the terms that the restarts in it obey.
+func (l *loader) addQueue(t *operation, s *Snapshot, part ...clientv3.Op) error {
+	t = l.uncompared(t)
+	if err := t.readInto(s, part...); err != nil {
+		return err
+	}
+
+	hasTerms := map[string]bool{"": true, l.group.group: true, l.want().Home: true}
+	for _, r := range s.group(l.group.group).Queue {
+		if hasTerms[r.Home] {
+			continue
+		}
+		hasTerms[r.Home] = true
+		if err := t.readInto(s, l.group.sibling(r.Home).gets()...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addList adds the entries and the statuses of the machines that can matter to s.
+func (l *loader) addList(t *operation, s *Snapshot) error {
+	if s.isStale { // that refuses by itself, and would make a whole fleet read the whole list
+		return nil
+	}
+	t = l.uncompared(t)
+
+	// Only the whole list tells in which group a restart without a home counts.
+	lacksHome := slices.ContainsFunc(s.Holders(), func(r Record) bool { return r.lacksHome() })
+	if l.wholeList == nil && !lacksHome {
+		part, isAll, err := l.readExceptions(t, s)
+		if err != nil && !storeerr.Is(err, rpctypes.ErrCompacted) {
+			return err
+		}
+		if isAll {
+			s.takeList(part)
+			return nil
+		}
+	}
+
+	if l.wholeList == nil {
+		var err error
+		if l.wholeList, err = t.readParts(entries, agents, missingMarks); err != nil {
+			return err
+		}
+	}
+	s.takeList(l.wholeList)
+	return nil
+}
+
+// takeList gives s the entries, the statuses and the marks of another snapshot.
+func (s *Snapshot) takeList(from *Snapshot) {
+	for name, g := range from.Groups {
+		to := s.group(name)
+		to.Machines, to.Agents, to.marks = g.Machines, g.Agents, g.marks
+	}
+}
+
+// readExceptions returns the part of the list that can matter. isAll is false unless counts of keys prove that it is complete.
+func (l *loader) readExceptions(t *operation, s *Snapshot) (list *Snapshot, isAll bool, err error) {
+	own := l.group.group
+	asking := slices.Concat(l.asking, s.group(own).Queue)
+
+	// A machine that is down matters in each group in which one of these machines counts.
+	// The limits of the cluster, and the rule for members, reach into all groups.
+	groups := map[string]bool{own: true}
+	for _, r := range asking {
+		groups[cmp.Or(r.Home, own)] = true
+		for _, name := range r.otherGroups() {
+			groups[name] = true
+		}
+	}
+	if s.Policy != (Policy{}) || slices.ContainsFunc(asking, func(r Request) bool { return r.Member != "" }) {
+		if isAll, err := t.addListedGroups(s); !isAll {
+			return nil, false, err
+		}
+		for name := range s.Groups {
+			groups[name] = true
+		}
+	}
+
+	list = newSnapshot(0)
+	for name := range groups {
+		if isAll, err := l.readGroup(t, s, list, name, asking); !isAll {
+			return nil, false, err
+		}
+	}
+	return list, true, nil
+}
+
+// readGroup is readExceptions for one group. It adds to list.
+func (l *loader) readGroup(t *operation, s, list *Snapshot, name string, asking []Request) (isAll bool, err error) {
+	g, known := l.group.sibling(name), s.withDefaultLocks(name)
+	followsItsCanaries := func(r Request) bool { return r.Home == name && r.followsCanaries() }
+
+	switch {
+	case l.stage > 0 && name == l.group.group: // earlier stages must be done, and must have run the kernel
+		isAll, err := l.readExceptionsOf(t, g, known, list, l.stage)
+		if !isAll || !slices.ContainsFunc(asking, func(r Request) bool { return r.needsCanary() }) {
+			return isAll, err
+		}
+		return g.readKernels(t, list, l.stage)
+
+	case l.stage > 0 && slices.ContainsFunc(asking, followsItsCanaries): // earlier stages must be healthy
+		if isAll, err := l.readExceptionsOf(t, g, known, list, 0); !isAll {
+			return false, err
+		}
+		return g.readUnhealthy(t, list, l.stage)
+
+	case known.Policy.CountsMissing():
+		return l.readExceptionsOf(t, g, known, list, 0)
+	}
+	return true, nil
+}
+
+// maxGroupsVisited is the number of groups up to which the loader reads their exceptions one by one. With more groups, the whole
+// list takes fewer requests.
+const maxGroupsVisited = 50
+
+// addListedGroups adds to s the groups that have listed machines, since a group with the default policy has no other key to
+// show that it exists. It reads one key of each group. isAll is false if there are too many, or if a key is damaged.
+func (t *operation) addListedGroups(s *Snapshot) (isAll bool, err error) {
+	list := t.prefix + entries
+	from, end := list, clientv3.GetPrefixRangeEnd(list)
+	for range maxGroupsVisited + 1 {
+		found, err := t.list(clientv3.OpGet(from, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly()))
+		if err != nil {
+			return false, err
+		}
+		if len(found.Kvs) == 0 {
+			return true, nil
+		}
+
+		name, ok := groupIn(found.Kvs[0].Key, list)
+		if !ok {
+			return false, nil
+		}
+		s.group(name)
+		from = clientv3.GetPrefixRangeEnd(t.sibling(name).keysOf(entries))
+	}
+	return false, nil
+}
