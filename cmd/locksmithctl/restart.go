@@ -16,7 +16,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/action"
 	"github.com/coordd/coordd/locksmith/restart"
-	"github.com/coordd/coordd/locksmith/shell"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -167,7 +167,7 @@ func (s *session) restartFailure(c *restart.Config, err error) error {
 // keptSlotHint says how to free the slots of a restart that has failed.
 func keptSlotHint(c *restart.Config) string {
 	hint := "Repair the unit, and repeat the restart here. To let the other machines continue instead, run: " +
-		shell.Unlock(c.Group.Name(), c.Name())
+		slots.UnlockCommand(c.Group.Name(), c.Name())
 	if c.Second == nil {
 		return hint
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/line"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -71,7 +70,7 @@ func (m *Machine) ExplainReboot(err error) error {
 	_, isRefused := errors.AsType[*pipeline.RefusedError](err)
 	givenUp, isGivenUp := errors.AsType[*givenUpError](err)
 	id, _ := m.Agent.Machine.ReadID() // the errors that need it follow a successful read
-	unlock := shell.Unlock(m.Group.Name(), id)
+	unlock := slots.UnlockCommand(m.Group.Name(), id)
 
 	switch {
 	case errors.Is(err, ErrClone):

@@ -31,7 +31,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/window"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/setting"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -88,7 +87,7 @@ func Run(ctx context.Context, in config.Input, loaded *config.Loaded, version st
 func logOff(log *slog.Logger, m *config.Machine) {
 	hostname, _ := os.Hostname()
 	log.Info("the strategy is off: locksmithd will not reboot this machine. If its group lists it, other machines wait for it until you run: " +
-		shell.Forget(m.Group, cmp.Or(m.Hostname, hostname, "HOST")))
+		slots.ForgetCommand(m.Group, cmp.Or(m.Hostname, hostname, "HOST")))
 }
 
 // agentSetup are a host and the configuration of its agent.

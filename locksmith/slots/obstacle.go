@@ -7,7 +7,6 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
-	"github.com/coordd/coordd/locksmith/shell"
 )
 
 // Cause says why a machine is an [Obstacle].
@@ -129,9 +128,9 @@ func (o *Obstacle) nameAndCause() string {
 // ForgetCommand returns the command after which nobody waits for a silent, missing or unhealthy machine.
 func (o *Obstacle) ForgetCommand() string {
 	if o.needsID {
-		return shell.Forget(o.Group, o.ID)
+		return ForgetCommand(o.Group, o.ID)
 	}
-	return shell.Forget(o.Group, o.Name())
+	return ForgetCommand(o.Group, o.Name())
 }
 
 // howToForget returns the end of a refusal that o causes, or "" if o is nil or cannot be forgotten. A machine that was retired

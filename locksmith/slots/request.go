@@ -10,7 +10,6 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/setting"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/recipes/input"
 )
 
@@ -111,7 +110,7 @@ func (r *Request) Runs(server string) bool {
 
 // HowToRelease tells an operator which command releases a slot that nobody uses.
 func (r *Request) HowToRelease() string {
-	return "if the slot is not in use, run: " + shell.Unlock(r.Group, r.Name())
+	return "if the slot is not in use, run: " + UnlockCommand(r.Group, r.Name())
 }
 
 // Check returns what is wrong with a request before it is stored: an [ErrName], or nil.

@@ -9,7 +9,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -229,7 +228,7 @@ func (a *Agent) whyFellBack() reason.Reason {
 		if a.slot() != nil {
 			group = a.slot().Record.Group
 		}
-		why += "; boot the new one, or accept the old one with: " + shell.Unlock(group, a.Self.Name())
+		why += "; boot the new one, or accept the old one with: " + slots.UnlockCommand(group, a.Self.Name())
 	}
 	return reason.New(reason.OldRelease, why)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/plan"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
@@ -97,9 +96,9 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 		fmt.Fprintf(w, "  %-11s %s\n", "Not before:", human.Time(m.Opens.Local()))
 	}
 	if m.Hold != nil {
-		fmt.Fprintf(w, "To end its hold, run: %s\n", shell.Locksmithctl("--group "+input.ShellWord(group)+" unhold", m.Name()))
+		fmt.Fprintf(w, "To end its hold, run: %s\n", slots.Locksmithctl("--group "+input.ShellWord(group)+" unhold", m.Name()))
 	}
-	unlock := shell.Unlock(group, m.Name())
+	unlock := slots.UnlockCommand(group, m.Name())
 	if m.Holder != nil && plan.IsUndone(m.Holder) {
 		fmt.Fprintf(w, "Repair it; 'journalctl -u locksmithd' there shows what has failed. To let another machine go down, run: %s\n", unlock)
 	} else if m.Holder != nil && m.Reasons.Has(reason.UpdateFailed) {

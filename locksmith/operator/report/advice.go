@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/coordd/coordd/locksmith/operator/plan"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -27,7 +26,7 @@ func slotAdvice(r *slots.Record) []Advice {
 	case r.TakenBy == slots.TakenByAgent:
 		advice = append(advice, readLog("locksmithd"))
 	case plan.IsDelayed(r): // after an unlock alone, it could take the slot again
-		hold := shell.Locksmithctl("--group "+input.ShellWord(r.Group)+" hold --for 1d --reason stuck", r.ID)
+		hold := slots.Locksmithctl("--group "+input.ShellWord(r.Group)+" hold --for 1d --reason stuck", r.ID)
 		advice = append(advice, readLog("zincati"), Advice{"to refuse its requests for a day", hold})
 	}
 	return append(advice, Advice{"to risk the next one", UnlockCommand(r)})
@@ -44,7 +43,7 @@ func readLog(unit string) Advice {
 
 // explainAdvice returns the command that says why a machine waits.
 func explainAdvice(group, name string) Advice {
-	return Advice{"for details", shell.Locksmithctl("--group "+input.ShellWord(group)+" explain", name)}
+	return Advice{"for details", slots.Locksmithctl("--group "+input.ShellWord(group)+" explain", name)}
 }
 
 // forgetAdvice returns the command that takes a machine off the list.
@@ -55,7 +54,7 @@ func forgetAdvice(group string, m *plan.Machine) Advice {
 // DamageAdvice returns the command that removes a key which cannot be read.
 func DamageAdvice(d *slots.DamagedError) Advice {
 	if d.ID != "" {
-		return Advice{"when you have checked the machine", shell.Locksmithctl("--group "+input.ShellWord(d.Group)+" unlock --force --reason unreadable", d.ID)}
+		return Advice{"when you have checked the machine", slots.Locksmithctl("--group "+input.ShellWord(d.Group)+" unlock --force --reason unreadable", d.ID)}
 	}
 	return Advice{"if no newer release has written it; then set its limits again", "coordctl del " + input.ShellWord(d.Key)}
 }
@@ -74,7 +73,7 @@ func UpdateCommand(group string) string {
 }
 
 // UnlockCommand returns the command that releases a slot.
-func UnlockCommand(r *slots.Record) string { return shell.Unlock(r.Group, r.Name()) }
+func UnlockCommand(r *slots.Record) string { return slots.UnlockCommand(r.Group, r.Name()) }
 
 func startAgent() Advice { return Advice{"there, if the machine runs", "systemctl restart locksmithd"} }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/rollout"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
@@ -295,7 +294,7 @@ func (j *judge) diagnose(m *Machine, progress *rollout.Progress, seen *plan.Mach
 	case seen.Hold != nil && !seen.Hold.Until.Before(j.Expires):
 		p.Because(reason.OnHold, withReasons("it is on hold until after the rollout expires", seen.Hold.Reason))
 		p.Since = seen.Hold.Since
-		p.Advice = []Advice{{"to end the hold", shell.Locksmithctl("--group "+input.ShellWord(j.Group)+" unhold", m.Name)}}
+		p.Advice = []Advice{{"to end the hold", slots.Locksmithctl("--group "+input.ShellWord(j.Group)+" unhold", m.Name)}}
 	case m.Preparation.Error != "" && !seen.IsAbsent():
 		return j.diagnosePreparation(m)
 	case general != nil && general.Kind == KindStuck && j.Unit == "" && seen.Standing != plan.Settled: // the reboot may mend an unhealthy one
@@ -378,7 +377,7 @@ func (j *judge) record(m *Machine, p *Problem) {
 	}
 	skip := Advice{"to continue without it", j.command("skip", m)}
 	if m.State == rollout.Failed && p.Reasons.Has(reason.Standby) { // a skip would leave the bad version on the standbys
-		skip = Advice{"to cancel the rollout", shell.Locksmithctl("rollout cancel", j.ID)}
+		skip = Advice{"to cancel the rollout", slots.Locksmithctl("rollout cancel", j.ID)}
 	}
 	seen := j.planned.Get(m.Identity())
 	if j.isAwaitedAfterSkip(m, p) {
@@ -409,9 +408,9 @@ func (j *judge) isAwaitedAfterSkip(m *Machine, p *Problem) bool {
 // command returns a command about a machine of the rollout.
 func (j *judge) command(verb string, m *Machine) string {
 	if j.ID == "" { // a dry run
-		return shell.Locksmithctl("--group "+input.ShellWord(j.Group)+" rollout "+verb, m.Name)
+		return slots.Locksmithctl("--group "+input.ShellWord(j.Group)+" rollout "+verb, m.Name)
 	}
-	return shell.Locksmithctl("rollout "+verb+" --id "+j.ID, m.Name)
+	return slots.Locksmithctl("rollout "+verb+" --id "+j.ID, m.Name)
 }
 
 // diagnoseDown returns the problem of a machine that the limits count, or nil if it will come back.

@@ -26,7 +26,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
-	"github.com/coordd/coordd/locksmith/shell"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
@@ -230,7 +229,7 @@ func (d *Daemons) explain(verdict daemons.Verdict, name string) string {
 
 	advice := "to ignore it, add it to health.ignore_units"
 	if slot := d.Slot(); slot != nil {
-		advice += "; to continue without it once, run: " + shell.Unlock(slot.Record.Group, d.Self.Name())
+		advice += "; to continue without it once, run: " + slots.UnlockCommand(slot.Record.Group, d.Self.Name())
 	}
 	return fmt.Sprintf("%s %s (journalctl -u %s); %s", name, problem, input.ShellWord(name), advice)
 }
