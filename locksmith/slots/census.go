@@ -30,10 +30,10 @@ type Absence struct {
 	needsID bool // its host name is not unique
 }
 
-// Obstacle returns the machine as the rules see it.
+// Obstacle returns the machine as the rules see it if it counts as down.
 func (a *Absence) Obstacle() *Obstacle {
 	o := a.obstacle(Silent)
-	o.Since, o.changed, o.needsID = a.Seen, a.Changed(), a.needsID
+	o.Since, o.changed, o.needsID, o.waits = a.Seen, a.Changed(), a.needsID, forTurn
 	if a.Missing {
 		o.Cause = Missing
 	}
@@ -172,9 +172,7 @@ func (c *census) down() (down []*Obstacle) {
 			continue
 		}
 		for _, a := range c.absent(name) {
-			o := a.Obstacle()
-			o.waits = forTurn
-			down = append(down, o)
+			down = append(down, a.Obstacle())
 		}
 		down = append(down, c.unhealthy(name)...)
 	}

@@ -43,6 +43,25 @@ func TestGrantReadsOnlyExceptions(t *testing.T) {
 	}
 }
 
+// TestWaitingForACanaryIsCheap: a machine that asks again and again behind a canary does not read the list.
+func TestWaitingForACanaryIsCheap(t *testing.T) {
+	t.Parallel()
+	const size = 100
+	var read atomic.Int64
+	g := newGroup(t, newClient(t, coorddtest.Start(t), countKeys(&read)), DefaultGroup)
+	for i := range size {
+		boot(t, g, Status{ID: fmt.Sprint(i), Stage: 2 * i / size})
+	}
+	boot(t, g, Status{ID: "canary", Wanted: "a kernel"})
+	want := boot(t, g, Status{ID: "web", Stage: 1, Wanted: "a kernel"}).queue()
+
+	read.Store(0)
+	turn(t, g, want, noon, RefusedStage)
+	if n := read.Load(); n > size/4 {
+		t.Errorf("the machine has read %d keys", n)
+	}
+}
+
 // TestUnhealthyMachinesAreCheap: one of them does not make the winner read the list. A whole fleet of them still gets its repairs.
 func TestUnhealthyMachinesAreCheap(t *testing.T) {
 	t.Parallel()

@@ -96,7 +96,7 @@ func TestUserOfOneGroup(t *testing.T) {
 	root := newClient(t, endpoint)
 	g := newGroup(t, root, "web")
 	setPolicy(t, g, Policy{Max: at(2)})
-	boot(t, g, debian("canary", newKernel))
+	canary := boot(t, g, Status{ID: "canary", Distribution: "debian", Kernel: newKernel, Wanted: "a library"})
 	boot(t, g, Status{ID: "locked", Stage: 1})
 	boot(t, sibling(g, "db"), Status{ID: "db"})
 	grant(t, sibling(g, DefaultGroup), Request{ID: "locked", Stage: 1, TakenBy: TakenByOperator})
@@ -122,7 +122,11 @@ func TestUserOfOneGroup(t *testing.T) {
 		t.Fatal("the user can read the whole fleet")
 	}
 
-	turn(t, own, enqueue(t, own, booting("a", newKernel)), noon, "")
+	want := enqueue(t, own, booting("a", newKernel))
+	turn(t, own, want, noon, RefusedStage)
+	canary.Wanted = ""
+	testenv.Must(t, own.Report(ctx, canary.lease, canary.Status))
+	turn(t, own, want, noon, "")
 	if _, err := own.Acquire(ctx, Request{ID: "b"}); !errors.Is(err, ErrFull) {
 		t.Errorf("beside a holder and a locked machine, the user gets %v, want a full group", err)
 	}

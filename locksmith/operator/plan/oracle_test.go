@@ -122,3 +122,13 @@ func TestSimulateManyMachines(t *testing.T) {
 		}
 	}
 }
+
+func TestSimulatedStagesWaitForAnAbsentCanary(t *testing.T) {
+	canary := slots.Absence{Machine: slots.Machine{ID: "canary", Group: "g"}, Missing: true}
+	later := []slots.Request{{ID: "a", Group: "g", Stage: 1}}
+
+	rollout := Simulate(slots.Rules{Group: slots.Policy{Max: at(2)}}, later, time.Minute, noon, canary.Obstacle())
+	if len(rollout.Steps) > 0 || len(rollout.Never) != 1 {
+		t.Errorf("the rollout is %+v, want that the machine never reboots", rollout)
+	}
+}
