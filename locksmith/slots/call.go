@@ -14,7 +14,7 @@ import (
 // A call grants nothing. The machine decides by the same rules as always, so a wrong call only costs a few reads.
 
 const (
-	// callsKey exists while the monitor calls. It has the monitor's lease. Monitors of earlier releases do not write it.
+	// callsKey exists while the monitor calls. It has the monitor's lease.
 	callsKey = "/monitor-calls"
 	// shortQueue is the longest queue in which all machines watch the group.
 	shortQueue = 8
@@ -92,8 +92,10 @@ func holdsByAnyClock(refused *RefusedError) bool {
 
 // looksDead reports whether the dead-holder policy would release a slot.
 func (v *GroupView) looksDead(r Record, now time.Time) bool {
-	hasStatus := func(s Status) bool { return s.ID == r.ID }
-	return v.Policy.isDead(r, now) && (!v.Policy.sparesLiveAgent(r) || !slices.ContainsFunc(v.Agents, hasStatus))
+	if !v.Policy.isDead(r, now) {
+		return false
+	}
+	return !v.Policy.sparesLiveAgent(r) || !slices.ContainsFunc(v.Agents, func(s Status) bool { return s.ID == r.ID })
 }
 
 // call wakes a machine, if it still has its position.

@@ -18,10 +18,13 @@ import (
 
 // IsDefaultLock reports whether r is a slot of [DefaultGroup] that a lock command has taken, ours or that of CoreOS.
 func (r *Request) IsDefaultLock() bool {
-	return r.Group == DefaultGroup && !r.isRestart() && (r.TakenBy == TakenByOperator || r.TakenBy == takenByV2)
+	if r.Group != DefaultGroup || r.isRestart() {
+		return false
+	}
+	return r.TakenBy == TakenByOperator || r.TakenBy == takenByV2
 }
 
-// IsOfGroup reports whether the machine of a record of [Snapshot.Down] belongs to a group. Its slot may be of another one.
+// IsOfGroup reports whether the machine of a request belongs to a group. Its slot may be of another one.
 func (r *Request) IsOfGroup(group string) bool {
 	if r.listing != nil {
 		return slices.Contains(r.listing.groups, group)
@@ -80,14 +83,14 @@ func (r *Request) attachListing(entries []Machine) {
 		entries = named
 	}
 
+	if !slices.ContainsFunc(entries, func(m Machine) bool { return m.Group != DefaultGroup }) {
+		return
+	}
+
 	groups := map[string]bool{}
 	for _, m := range entries {
 		groups[m.Group] = true
 	}
-	if len(groups) == 0 || len(groups) == 1 && groups[DefaultGroup] {
-		return
-	}
-
 	r.listing = &listing{groups: slices.Sorted(maps.Keys(groups))}
 	if len(entries) == 1 { // the v2 API tells only the ID
 		r.listing.hostname = entries[0].Hostname
@@ -164,13 +167,12 @@ func (t *operation) readOtherTerms(s *Snapshot, locks []Request) error {
 
 // readEntriesOfAllGroups returns the entries with these machine IDs, and others too if the groups are too many to visit.
 func (t *operation) readEntriesOfAllGroups(ids []string) ([]Machine, error) {
-	listed := newSnapshot(0)
-	isAll, err := t.addListedGroups(listed)
+	groups, isAll, err := t.listGroups(maxGroupsVisited, entries)
 	if err != nil {
 		return nil, err
 	}
 	if isAll {
-		return t.readEntries(slices.Collect(maps.Keys(listed.Groups)), ids)
+		return t.readEntries(groups, ids)
 	}
 
 	list, err := t.readParts(entries)

@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
+
+// Each group, and the cluster, has a history of its last events. It is for operators and forecasts. It also shows whether a grant
+// has ended, or was lost by a restore.
 
 // Kind is the type of an [Event].
 type Kind string
@@ -105,19 +108,17 @@ func (s *Scope) History(ctx context.Context, n int) ([]Event, error) {
 // GroupsInHistory returns the groups that have events, whichever scope s is. Between two reboots, a group of FleetLock clients may
 // have no other keys. It makes one request for each group.
 func (s *Scope) GroupsInHistory(ctx context.Context) ([]string, error) {
-	t, all := s.begin(ctx, "list the histories"), s.prefix+histories
-	var groups []string
-	for from := all; ; {
-		found, err := t.list(clientv3.OpGet(from, clientv3.WithRange(clientv3.GetPrefixRangeEnd(all)), clientv3.WithKeysOnly(), clientv3.WithLimit(1)))
-		if err != nil || len(found.Kvs) == 0 {
-			return groups, err
-		}
-		escaped, _, _ := strings.Cut(string(found.Kvs[0].Key[len(all):]), "/")
-		if group, err := url.QueryUnescape(escaped); err == nil && checkName("group", group) == nil {
-			groups = append(groups, group)
-		}
-		from = clientv3.GetPrefixRangeEnd(all + escaped + "/")
+	groups, _, err := s.begin(ctx, "list the histories").listGroups(math.MaxInt, histories)
+	return groups, err
+}
+
+// changeAndTrim is change for a write that adds an event. Afterwards it trims the history.
+func (t *operation) changeAndTrim(decide func() ([]clientv3.Op, error)) error {
+	err := t.change(decide)
+	if t.wrote != 0 {
+		t.trim()
 	}
+	return err
 }
 
 // trim deletes the oldest events above keptEvents. After an error, the next call does it.

@@ -78,49 +78,27 @@ func (g *Group) PutOnHold(ctx context.Context, h MachineHold, checks ...Check) e
 	event := Event{Time: h.Since, Kind: PutOnHold, ID: h.ID, Hostname: h.Hostname, By: h.By, Reason: why}
 	t := g.begin(ctx, "put "+h.Name()+" on hold")
 	t.class = stopWrite
-	return t.changeHolds(&event, checks, func(s Schedule) (Schedule, error) {
-		s = s.without(h.ID, h.Since)
-		s.Holds = append(s.Holds, h)
-		return s, nil
-	})
+
+	return t.changeAndTrim(t.once(&event, checks, func(was Terms) ([]clientv3.Op, error) {
+		changed := was.Schedule.without(h.ID, h.Since)
+		changed.Holds = append(changed.Holds, h)
+		return g.putSchedule(was.Schedule, changed)
+	}))
 }
 
 // Unhold ends the hold of a machine, and returns it. It returns [ErrNotOnHold] if there is none.
 func (g *Group) Unhold(ctx context.Context, id, by string, now time.Time, checks ...Check) (ended *MachineHold, err error) {
 	event := Event{Time: now, Kind: Unheld, ID: id, By: by}
-	err = g.begin(ctx, "end the hold of "+id).changeHolds(&event, checks, func(s Schedule) (Schedule, error) {
-		if ended = s.HoldOf(id, now); ended == nil {
-			return s, ErrNotOnHold
+	t := g.begin(ctx, "end the hold of "+id)
+
+	err = t.changeAndTrim(t.once(&event, checks, func(was Terms) ([]clientv3.Op, error) {
+		if ended = was.Schedule.HoldOf(id, now); ended == nil {
+			return nil, ErrNotOnHold
 		}
 		event.Hostname = ended.Hostname
-		return s.without(ended.ID, now), nil
-	})
+		return g.putSchedule(was.Schedule, was.Schedule.without(ended.ID, now))
+	}))
 	return ended, err
-}
-
-// changeHolds writes a changed schedule and its event, once.
-func (t *operation) changeHolds(event *Event, checks []Check, change func(Schedule) (Schedule, error)) error {
-	err := t.change(func() ([]clientv3.Op, error) {
-		if t.ambiguous != nil { // a second write would undo later changes by others
-			if noted, err := t.get(string(t.putEvent(*event).KeyBytes())); noted != nil || err != nil {
-				return nil, err
-			}
-		}
-		was, err := t.readCheckedTerms(checks)
-		if err != nil {
-			return nil, err
-		}
-		changed, err := change(was.Schedule)
-		if err != nil {
-			return nil, err
-		}
-		ops, err := t.putSchedule(was.Schedule, changed)
-		return append(ops, t.putEvent(*event)), err
-	})
-	if t.wrote != 0 {
-		t.trim()
-	}
-	return err
 }
 
 // MaxDuration is the longest hold, and the longest duration in a policy.

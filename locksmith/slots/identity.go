@@ -6,6 +6,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
+// A machine id alone does not name a machine: clones share it, and machines are renamed or moved. So whatever describes a machine
+// has an identity, and [machine.Identity.Is] compares two.
+
 // Identity returns the machine of the record. The group of a restart's machine is its Home.
 func (r *Request) Identity() machine.Identity {
 	if r.listing != nil {

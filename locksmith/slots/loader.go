@@ -2,6 +2,7 @@ package slots
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -154,10 +155,11 @@ func (l *loader) readExceptions(t *operation, s *Snapshot) (list *Snapshot, isAl
 		}
 	}
 	if s.Policy != (Policy{}) || slices.ContainsFunc(asking, func(r Request) bool { return r.Member != "" }) {
-		if isAll, err := t.addListedGroups(s); !isAll {
+		listed, isAll, err := t.listGroups(maxGroupsVisited, entries)
+		if !isAll {
 			return nil, false, err
 		}
-		for name := range s.Groups {
+		for _, name := range slices.AppendSeq(listed, maps.Keys(s.Groups)) {
 			groups[name] = true
 		}
 	}
@@ -199,27 +201,3 @@ func (l *loader) readGroup(t *operation, s, list *Snapshot, name string, asking 
 // maxGroupsVisited is the number of groups up to which the loader reads their exceptions one by one. With more groups, the whole
 // list takes fewer requests.
 const maxGroupsVisited = 50
-
-// addListedGroups adds to s the groups that have listed machines, since a group with the default policy has no other key to
-// show that it exists. It reads one key of each group. isAll is false if there are too many, or if a key is damaged.
-func (t *operation) addListedGroups(s *Snapshot) (isAll bool, err error) {
-	list := t.prefix + entries
-	from, end := list, clientv3.GetPrefixRangeEnd(list)
-	for range maxGroupsVisited + 1 {
-		found, err := t.list(clientv3.OpGet(from, clientv3.WithRange(end), clientv3.WithLimit(1), clientv3.WithKeysOnly()))
-		if err != nil {
-			return false, err
-		}
-		if len(found.Kvs) == 0 {
-			return true, nil
-		}
-
-		name, ok := groupIn(found.Kvs[0].Key, list)
-		if !ok {
-			return false, nil
-		}
-		s.group(name)
-		from = clientv3.GetPrefixRangeEnd(t.sibling(name).keysOf(entries))
-	}
-	return false, nil
-}

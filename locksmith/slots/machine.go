@@ -2,15 +2,11 @@ package slots
 
 import (
 	"cmp"
-	"context"
 	"errors"
-	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -74,26 +70,32 @@ func (m Machine) after(s *Status) Machine {
 	if m.rebootedBy(s) {
 		m.KernelBefore, m.OSBefore = m.Kernel, m.OS
 	}
+
 	m.ID, m.Group, m.Hostname, m.Zone, m.Stage, m.Priority = s.ID, s.Group, s.Hostname, s.Zone, s.Stage, s.Priority
-	m.Member, m.Wanted, m.Failed = s.Member, s.Wanted, s.State == AgentFailed
-	m.Distribution, m.Unhealthy = cmp.Or(s.Distribution, m.Distribution), s.Unhealthy
-	m.Updated = s.Updated
-	m.Forgotten = m.Forgotten && (s.isUnhealthy() || s.State == AgentVerifying)
-	if !s.asksForReboot() {
-		m.Wanted = ""
+	m.Member, m.Updated, m.Failed, m.Unhealthy = s.Member, s.Updated, s.State == AgentFailed, s.Unhealthy
+	m.Wanted = ""
+	if s.asksForReboot() {
+		m.Wanted = s.Wanted
 	}
+	if !s.isUnhealthy() && s.State != AgentVerifying { // it has recovered
+		m.Forgotten = false
+	}
+
+	// A status that does not know these leaves them as they are.
 	m.BootID, m.Kernel, m.OS = cmp.Or(s.BootID, m.BootID), cmp.Or(s.Kernel, m.Kernel), cmp.Or(s.OS, m.OS)
+	m.Distribution = cmp.Or(s.Distribution, m.Distribution)
 	return m
 }
 
+// rebootedBy reports whether a status has another boot id than the entry. Either may be unknown.
 func (m *Machine) rebootedBy(s *Status) bool {
 	return m.BootID != "" && s.BootID != "" && m.BootID != s.BootID
 }
 
 func (m *Machine) recoveredBy(s *Status) bool { return m.Unhealthy && !s.Unhealthy }
 
-// missingMark is the monitor's confirmation that a machine is missing. It has a copy of the entry, so that a waiting machine
-// need not read the list.
+// missingMark is the monitor's confirmation that a machine is missing. It has a copy of the entry, with the time
+// at which the machine was last seen.
 type missingMark struct {
 	Machine
 	ObservedSeconds int64 `json:"observed_seconds,omitempty"` // for which monitors have seen it missing, at least
@@ -187,84 +189,4 @@ func (g *Group) listAlive(k *machineKeys, s *Status, now time.Time) (ops []clien
 		ops = append(ops, clientv3.OpDelete(g.markKey(&entry)))
 	}
 	return ops
-}
-
-// Forget removes a machine of [Snapshot.Absent] from the list. Its agent lists it again if it returns. An unhealthy machine
-// stays listed, but nobody waits for it until it has recovered. Forget returns [ErrNotMissing] for any other machine that is
-// alive, for one that holds a slot, and if the entry has changed since m was read.
-func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now time.Time) error {
-	t := g.begin(ctx, "forget "+m.Name())
-	t.class = releaseWrite
-	err := t.change(func() ([]clientv3.Op, error) {
-		k, err := g.readMachine(t, &m)
-		if err != nil || t.ambiguous != nil && k.entry.modified == 0 { // an earlier commit took place
-			return nil, err
-		}
-		if s, lease := k.statusAndLease(&m); s != nil && s.isUnhealthy() && !k.holds(&m) {
-			ops, err := g.noteForgotten(t, &m, by, reason, now)
-			return append(ops, g.forgetsUnhealthy(&k, s, lease)...), err
-		}
-		if why := k.whyNotForget(&m); why != "" {
-			return nil, t.wrap(fmt.Errorf("%w: %s", ErrNotMissing, why))
-		}
-		return g.forgets(t, &m, by, reason, now)
-	})
-	if t.wrote != 0 {
-		t.trim()
-	}
-	return err
-}
-
-// forgetsUnhealthy returns the writes after which nobody waits for an unhealthy machine. Its entry keeps that fact through a
-// restart of its agent, and each report copies it to the status.
-func (g *Group) forgetsUnhealthy(k *machineKeys, s *Status, lease clientv3.LeaseID) []clientv3.Op {
-	entry := k.entry.after(s)
-	entry.Forgotten = true
-	s.Forgotten = true
-	return append(g.putStatus(k, lease, s), g.putPresence(s, lease), putJSON(g.entryKey(&entry), entry))
-}
-
-func (k *machineKeys) whyNotForget(m *Machine) string {
-	switch {
-	case k.status(m) != nil:
-		return "its agent is alive"
-	case k.holds(m):
-		return "it holds a slot"
-	case k.entry.modified == 0 || k.entry.modified != m.modified:
-		return "its entry has changed"
-	}
-	return ""
-}
-
-// forgets returns the writes that remove a machine from the list.
-func (g *Group) forgets(t *operation, m *Machine, by, reason string, now time.Time) ([]clientv3.Op, error) {
-	ops, err := g.noteForgotten(t, m, by, reason, now)
-	return append(ops, clientv3.OpDelete(g.entryKey(m)), clientv3.OpDelete(g.markKey(m))), err
-}
-
-// noteForgotten returns the write of the history. It also writes the standing as it is, which wakes the queue.
-func (g *Group) noteForgotten(t *operation, m *Machine, by, reason string, now time.Time) ([]clientv3.Op, error) {
-	standing, err := t.get(g.standingKey())
-	return []clientv3.Op{
-		g.putEvent(Event{Time: now, Kind: Forgotten, ID: m.ID, Hostname: m.Hostname, BootID: m.BootID, By: by, Reason: reason}),
-		clientv3.OpPut(g.standingKey(), cmp.Or(string(standing.GetValue()), "{}")),
-	}, err
-}
-
-// HasMachines reports whether the store knows a machine of the group: one that is listed, alive, in the queue, or holds a slot.
-func (g *Group) HasMachines(ctx context.Context) (bool, error) {
-	var counts []clientv3.Op
-	for _, part := range []string{entries, agents, queues, holders} {
-		counts = append(counts, g.count(part))
-	}
-	found, _, err := g.begin(ctx, "count machines").read(counts...)
-	return slices.ContainsFunc(found, func(r *pb.RangeResponse) bool { return r.Count > 0 }), err
-}
-
-// keysOf returns the prefix of the group's keys in a part of the key space.
-func (g *Group) keysOf(part string) string { return g.prefix + part + url.QueryEscape(g.group) + "/" }
-
-// count returns the read of how many keys the group has in a part of the key space.
-func (g *Group) count(part string) clientv3.Op {
-	return clientv3.OpGet(g.keysOf(part), clientv3.WithPrefix(), clientv3.WithCountOnly())
 }

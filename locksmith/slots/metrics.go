@@ -3,7 +3,6 @@ package slots
 import (
 	"cmp"
 	"context"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,8 @@ import (
 
 	"github.com/coordd/coordd/locksmith/line"
 )
+
+// The Prometheus metrics of slots are read from the store at each scrape, so every agent and FleetLock server reports the same.
 
 const (
 	scrapeTimeout  = time.Second // for the store, which may have no quorum
@@ -113,19 +114,13 @@ func (c *collector) shown(ctx context.Context) []*Group {
 			clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(snapshotPage)))
 		for _, kv := range found.GetKvs() {
 			name, ok := groupIn(kv.Key, prefix)
-			if ok && len(groups) < maxGroupsShown && !slices.ContainsFunc(groups, func(g *Group) bool { return g.group == name }) {
+			isNew := ok && !slices.ContainsFunc(groups, func(g *Group) bool { return g.group == name })
+			if isNew && len(groups) < maxGroupsShown {
 				groups = append(groups, c.fleet.sibling(name))
 			}
 		}
 	}
 	return groups
-}
-
-// groupIn returns the name that follows a prefix in a key, and whether a group can have it.
-func groupIn(key []byte, prefix string) (name string, ok bool) {
-	escaped, _, _ := strings.Cut(strings.TrimPrefix(string(key), prefix), "/")
-	name, err := url.QueryUnescape(escaped)
-	return name, err == nil && checkName("group", name) == nil
 }
 
 // measure returns the values of the group's gauges, and adds the missing machines by group. It reads neither the list nor the

@@ -11,6 +11,12 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
+// The monitor keeps the list of machines true. A listed machine without a status is silent. If the store has been answering for long
+// enough, so that a live agent would have reported, the monitor marks the machine as missing, and may later forget it.
+//
+// It reviews a copy of the fleet that may be behind. So each write reads the keys of its machine again, and does nothing if
+// they have changed.
+
 // review returns the writes that bring the lists of a snapshot up to date.
 func (m *monitor) review(s *Snapshot) (due []monitorWrite) {
 	c, heard, unsaved := s.census(), map[string]time.Time{}, map[int64]time.Time{}
@@ -18,12 +24,16 @@ func (m *monitor) review(s *Snapshot) (due []monitorWrite) {
 	for _, name := range c.names {
 		g, view := m.fleet.sibling(name), s.Groups[name]
 		entries := map[string]Machine{}
+
+		// Remove the entries of machines that live on under another name or group.
 		for _, entry := range view.Machines {
 			entries[entry.path()], heard[entry.path()] = entry, m.heard[entry.path()]
 			if !c.isAlive(&entry) && c.isSuperseded(&entry) {
 				due = append(due, m.remove(g, entry))
 			}
 		}
+
+		// List the machines whose entry is behind their status, as after a report to a full store.
 		for _, a := range view.Agents {
 			alive := Machine{}.after(&a)
 			heard[alive.path()] = m.now()
@@ -31,6 +41,7 @@ func (m *monitor) review(s *Snapshot) (due []monitorWrite) {
 				due = append(due, m.list(g, alive))
 			}
 		}
+
 		due = append(due, m.reviewAbsent(g, view, c.absent(name), unsaved)...)
 		due = append(due, orphans(g, view, c.holders)...)
 	}
@@ -48,6 +59,7 @@ func (m *monitor) awaitReturns(c *census) {
 	if m.hasReturned == nil {
 		m.hasReturned = map[string]bool{}
 	}
+
 	isSilent := map[string]bool{}
 	for _, name := range c.names {
 		for _, a := range c.absent(name) {
@@ -57,6 +69,7 @@ func (m *monitor) awaitReturns(c *census) {
 			}
 		}
 	}
+
 	for path, hasReturned := range m.hasReturned {
 		if hasReturned || isSilent[path] {
 			continue
@@ -81,6 +94,8 @@ func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsa
 			due = append(due, m.confirm(g, a.Machine))
 			continue
 		}
+
+		// The mark says for how long earlier monitors have seen the machine missing. This one adds its own time now and then.
 		mark := view.marks[a.path()]
 		since, known := m.unsaved[mark.modified]
 		if !known {
@@ -88,14 +103,16 @@ func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsa
 		}
 		unsaved[mark.modified] = since
 		passed, saved := m.now().Sub(since), time.Duration(mark.ObservedSeconds)*time.Second
+
 		switch {
-		case period == 0:
+		case period == 0: // the group never forgets
 		case saved+passed >= period && !view.mustRemember(&a.Machine):
 			due = append(due, m.forget(g, a.Machine, mark, view.Policy))
 		case saved < period && passed >= min(max(minSaveInterval, period/savesPerPeriod), maxSaveInterval):
 			due = append(due, m.save(g, mark, passed))
 		}
 	}
+
 	for path, mark := range view.marks {
 		if !isAbsent[path] {
 			due = append(due, m.unmark(g, mark))
@@ -106,8 +123,10 @@ func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsa
 
 // mustRemember reports whether only an operator may forget a missing machine: it has failed, or later stages may wait for it.
 func (v *GroupView) mustRemember(m *Machine) bool {
+	isAwaited := m.Wanted != "" || m.Unhealthy
 	return m.Failed || slices.ContainsFunc(v.Machines, func(later Machine) bool {
-		return later.Stage > m.Stage && (m.Wanted != "" || m.Unhealthy || later.Wanted != "")
+		mayWait := isAwaited || later.Wanted != ""
+		return mayWait && later.Stage > m.Stage
 	})
 }
 
@@ -153,13 +172,18 @@ func (m *monitor) remove(g *Group, old Machine) monitorWrite {
 	}, "")
 }
 
+// isStillAbsent reports whether the keys that a write has read confirm the review, and no outage has come between.
+func (m *monitor) isStillAbsent(k *machineKeys, absent *Machine) bool {
+	return k.whyNotForget(absent) == "" && m.isTrusted()
+}
+
 // confirm marks a silent machine as missing.
 func (m *monitor) confirm(g *Group, silent Machine) monitorWrite {
 	if alive := m.heard[silent.path()].Add(-statusTTL); alive.After(silent.Seen) {
 		silent.Seen = alive.UTC()
 	}
 	return m.write(g, &silent, func(_ *operation, k *machineKeys) ([]clientv3.Op, error) {
-		if k.whyNotForget(&silent) != "" || k.mark != nil || !m.isTrusted() {
+		if !m.isStillAbsent(k, &silent) || k.mark != nil {
 			return nil, nil
 		}
 		return []clientv3.Op{putJSON(g.markKey(&silent), missingMark{Machine: silent})}, nil
@@ -189,13 +213,16 @@ func (m *monitor) save(g *Group, mark missingMark, passed time.Duration) monitor
 // forget removes a machine that has been missing for as long as the policy says.
 func (m *monitor) forget(g *Group, missing Machine, mark missingMark, policy Policy) monitorWrite {
 	return m.write(g, &missing, func(t *operation, k *machineKeys) ([]clientv3.Op, error) {
-		if k.whyNotForget(&missing) != "" || k.mark.GetModRevision() != mark.modified || !m.isTrusted() {
+		if !m.isStillAbsent(k, &missing) || k.mark.GetModRevision() != mark.modified {
 			return nil, nil
 		}
+
+		// An operator may have changed the policy meanwhile.
 		rule, err := t.get(g.missingPolicyKey())
 		if err != nil || string(rule.GetValue()) != encodeJSON(policy.forMissing()) {
 			return nil, err
 		}
+
 		t.trim()
 		why := fmt.Sprintf("missing for %v", human.Duration(time.Duration(policy.ForgetAfterSeconds)*time.Second))
 		return g.forgets(t, &missing, "forget-after", why, m.now())

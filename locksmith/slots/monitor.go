@@ -41,7 +41,7 @@ const (
 // the others only watch that there is one. name is for operators.
 //
 // The monitor confirms that silent machines are missing, and forgets them as their policy says. It does both only when it has
-// reached the store without a break for as long as live agents need to report. It also lists the agents of earlier releases, and
+// reached the store without a break for as long as live agents need to report. It also lists the agents that could not list themselves, and
 // removes entries whose machine has another name or group now. While nothing changes and nobody waits, it writes nothing.
 //
 // While machines wait for slots, it wakes those whose turn has come, and applies the dead-holder policy.
@@ -53,10 +53,12 @@ func (g *Group) Monitor(ctx context.Context, name string, log *slog.Logger) {
 	for wasFailing := false; ctx.Err() == nil; {
 		began := time.Now()
 		pause, err := m.round(ctx)
-		if err != nil && ctx.Err() == nil && !wasFailing {
+		if err != nil && !wasFailing && ctx.Err() == nil {
 			log.Warn("cannot check for missing machines", "error", err)
 		}
 		wasFailing = err != nil
+
+		// While machines wait, each change of the fleet may let one go. Otherwise there is no hurry.
 		if wasFailing || !m.hasQueue {
 			retry.Sleep(ctx, pause)
 			continue
@@ -120,6 +122,7 @@ func (m *monitor) exchange(ctx context.Context, f func(context.Context) error) e
 	return err
 }
 
+// noteAnswer records when the store has answered. After a long silence, the leases of live agents may have expired.
 func (m *monitor) noteAnswer(at time.Time) {
 	if at.Sub(m.answered) > maxSilence {
 		m.distrust()
@@ -129,6 +132,7 @@ func (m *monitor) noteAnswer(at time.Time) {
 	}
 }
 
+// distrust keeps the monitor from calling any machine missing until all agents have had time to report again.
 func (m *monitor) distrust() {
 	m.trustedAt, m.unsaved, m.hasReturned = m.now().Add(outageGrace), nil, nil
 }
@@ -143,6 +147,7 @@ func (m *monitor) round(ctx context.Context) (pause time.Duration, err error) {
 			return standbyInterval, nil
 		}
 	}
+
 	var s *Snapshot
 	err = m.exchange(ctx, func(ctx context.Context) (err error) {
 		s, err = m.readFleet(ctx)
@@ -152,11 +157,14 @@ func (m *monitor) round(ctx context.Context) (pause time.Duration, err error) {
 		m.resign()
 		return standbyInterval, err
 	}
+
+	// The calls are written first, because machines wait for them.
 	listWrites := m.review(s)
 	if err := m.commit(ctx, m.calls(s)); err != nil && !coordv1.LacksSpace(err) {
 		m.resign() // waiters must not rely on a monitor that cannot call them
 		return standbyInterval, err
 	}
+
 	if len(listWrites) > 0 {
 		m.mirror.Expire()
 	}
@@ -166,6 +174,7 @@ func (m *monitor) round(ctx context.Context) (pause time.Duration, err error) {
 	return min(max(minRound, time.Duration(len(m.heard))*roundPerMachine), maxRound), nil
 }
 
+// commit makes the first writes. The next round finds the rest again.
 func (m *monitor) commit(ctx context.Context, due []monitorWrite) error {
 	for _, write := range due[:min(len(due), maxRoundWrites)] {
 		if err := m.exchange(ctx, write); err != nil {
@@ -199,6 +208,8 @@ func (m *monitor) readFleet(ctx context.Context) (*Snapshot, error) {
 			return nil, err
 		}
 	}
+
+	// Its copy must show that it is still the monitor.
 	if err := m.mirror.Sync(ctx, m.now()); err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -27,16 +26,13 @@ func (g *Group) CheckName(ctx context.Context) (warning string, err error) {
 	if doubt == "" || err != nil {
 		return "", err
 	}
-	var counts []clientv3.Op
-	for _, part := range []string{entries, agents, queues, holders, histories, termsOfGroups} {
-		counts = append(counts, g.count(part))
-	}
-	found, _, err := t.read(counts...)
+
+	isKnown, err := g.hasKeys(t, entries, agents, queues, holders, histories, termsOfGroups)
 	if err != nil {
 		return "", err
 	}
 	warning = doubt + "; it is a separate group, with slots of its own"
-	if slices.ContainsFunc(found, func(r *pb.RangeResponse) bool { return r.Count > 0 }) {
+	if isKnown {
 		return warning, nil
 	}
 	return warning, fmt.Errorf("%w: %s; it would be a new group, with slots of its own. If that is meant, create it with locksmithctl set-max",
@@ -51,7 +47,7 @@ func (g *Group) doubtName(t *operation) (string, error) {
 	if err := input.CheckLiteral(g.prefix); err != nil {
 		return "prefix " + err.Error(), nil
 	}
-	names, err := t.groupNames()
+	names, _, err := t.listGroups(maxGroupsCompared, entries, agents, holders, termsOfGroups)
 	if storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a user of only this group
 		return "", nil
 	}
@@ -61,14 +57,15 @@ func (g *Group) doubtName(t *operation) (string, error) {
 	return "", err
 }
 
-// maxGroupsCompared limits the requests of groupNames.
+// maxGroupsCompared limits the requests of doubtName.
 const maxGroupsCompared = 200
 
-// groupNames returns the groups that have machines or a policy. It reads one key of each group in each part, since a
-// fleet has few groups and many machines.
-func (t *operation) groupNames() (names []string, err error) {
-	parts := []string{entries, agents, holders, termsOfGroups}
-	for after := ""; len(names) < maxGroupsCompared; {
+// listGroups returns the groups that have keys in some parts of the key space. A fleet has few groups and many machines, so it
+// makes one request for each group. isAll is false if there are more than limit, or if a key names no valid group.
+func (t *operation) listGroups(limit int, parts ...string) (names []string, isAll bool, err error) {
+	isAll = true
+	for after, visited := "", 0; visited <= limit; visited++ {
+		// Find the first key of each part after the groups that are known.
 		var firsts []clientv3.Op
 		for _, part := range parts {
 			end := clientv3.GetPrefixRangeEnd(t.prefix + part)
@@ -76,8 +73,9 @@ func (t *operation) groupNames() (names []string, err error) {
 		}
 		found, _, err := t.read(firsts...)
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
+
 		var folders []string
 		for i, answer := range found {
 			if kv := first(answer); kv != nil {
@@ -86,11 +84,23 @@ func (t *operation) groupNames() (names []string, err error) {
 			}
 		}
 		if len(folders) == 0 {
-			break
+			return names, isAll, nil
 		}
+
 		next := slices.Min(folders)
-		name, _ := url.QueryUnescape(strings.TrimSuffix(next, "/")) // a damaged key names no group
-		names, after = append(names, name), clientv3.GetPrefixRangeEnd(next)
+		if name, isValid := groupIn([]byte(next), ""); isValid {
+			names = append(names, name)
+		} else {
+			isAll = false
+		}
+		after = clientv3.GetPrefixRangeEnd(next)
 	}
-	return names, nil
+	return names, false, nil
+}
+
+// groupIn returns the name that follows a prefix in a key, and whether a group can have it.
+func groupIn(key []byte, prefix string) (name string, ok bool) {
+	escaped, _, _ := strings.Cut(strings.TrimPrefix(string(key), prefix), "/")
+	name, err := url.QueryUnescape(escaped)
+	return name, err == nil && checkName("group", name) == nil
 }

@@ -3,6 +3,7 @@ package slots
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
@@ -153,8 +154,8 @@ func likelierGone(a, b *Obstacle) *Obstacle {
 	for _, cause := range []Cause{Missing, Silent, Unhealthy} {
 		isA, isB := a != nil && a.Cause == cause, b != nil && b.Cause == cause
 		switch {
-		case isA && isB && b.Name() < a.Name():
-			return b
+		case isA && isB:
+			return slices.MinFunc([]*Obstacle{a, b}, func(x, y *Obstacle) int { return cmp.Compare(x.Name(), y.Name()) })
 		case isA:
 			return a
 		case isB:

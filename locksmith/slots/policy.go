@@ -100,7 +100,7 @@ func (p *Policy) Check(ofGroup bool) error {
 	}
 	releases := p.DeadHolder == ReleaseAfter || p.DeadHolder == ReleaseIfAbsent
 	switch {
-	case !releases && p.DeadHolder != "" && p.DeadHolder != Hold:
+	case !releases && cmp.Or(p.DeadHolder, Hold) != Hold:
 		return fmt.Errorf("slots: dead_holder %q: %w: use %q, %q or %q", p.DeadHolder, ErrPolicy, Hold, ReleaseAfter, ReleaseIfAbsent)
 	case releases && p.DeadAfterSeconds <= 0:
 		return fmt.Errorf("slots: dead_holder %q: %w: it needs dead_after_seconds above 0", p.DeadHolder, ErrPolicy)
@@ -214,7 +214,8 @@ func (p *Pause) IsBreaker() bool { return p.By == breakerName }
 // breaker.
 func (s Standing) fail(p Policy, why string, now time.Time) Standing {
 	s.Failures++
-	if n := p.BreakerOr(DefaultBreaker); n > 0 && s.Failures >= n && s.Pause == nil {
+	limit := p.BreakerOr(DefaultBreaker)
+	if hasTripped := limit > 0 && s.Failures >= limit; hasTripped && s.Pause == nil {
 		s.Pause = &Pause{By: breakerName, Reason: why, Since: now}
 	}
 	return s

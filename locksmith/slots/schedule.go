@@ -213,9 +213,16 @@ func (s *Schedule) keeps(was *Schedule) bool {
 	includes := func(all, some []string) bool {
 		return !slices.ContainsFunc(some, func(text string) bool { return !slices.Contains(all, text) })
 	}
-	isNarrower := len(was.Windows) == 0 || len(s.Windows) > 0 && includes(was.Windows, s.Windows)
-	return isNarrower && includes(s.Blackouts, was.Blackouts) && s.PauseBetweenSeconds >= was.PauseBetweenSeconds &&
-		slices.Equal(s.Holds, was.Holds)
+
+	switch {
+	case len(was.Windows) > 0 && len(s.Windows) == 0: // it is always open now
+		return false
+	case len(was.Windows) > 0 && !includes(was.Windows, s.Windows):
+		return false
+	case !includes(s.Blackouts, was.Blackouts), s.PauseBetweenSeconds < was.PauseBetweenSeconds:
+		return false
+	}
+	return slices.Equal(s.Holds, was.Holds)
 }
 
 func (s *Scope) scheduleKey() string { return s.prefix + schedules + url.QueryEscape(s.group) }

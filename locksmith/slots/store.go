@@ -20,6 +20,9 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
+// All requests of this package go through an [operation]. It retries through the loss of members, and turns what a change has
+// read into the conditions of its commit.
+
 const (
 	attemptTimeout = 3 * time.Second // of one request: its member may have died
 	minBackoff     = 50 * time.Millisecond

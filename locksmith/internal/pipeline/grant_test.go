@@ -13,7 +13,7 @@ import (
 
 // TestOnlyPipelineGrants looks for the calls of package slots that take a slot, or use one again.
 func TestOnlyPipelineGrants(t *testing.T) {
-	grant := regexp.MustCompile(`\.(Acquire\(\w+, [^\d]|(AcquireAs|AcquireInTurn|FailWithoutSlot|VerifyWithoutSlot|Redo)\()|[sS]lot(\(\))?\.Regain\(`)
+	grant := regexp.MustCompile(`\.(Acquire\(\w+, [^\d]|(AcquireAs|AcquireInTurn|FailWithoutSlot|Redo)\()|[sS]lot(\(\))?\.Regain\(`)
 	var callers []string
 	for _, pattern := range []string{"../*/*.go", "../*/*/*.go", "../../*/*.go", "../../operator/*/*.go", "../../../cmd/locksmith*/*.go"} {
 		files, err := filepath.Glob(pattern)

@@ -2,17 +2,12 @@ package slots
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"net/url"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/window"
-	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // Status is what a machine's agent reports. Its key has the agent's lease: a machine
@@ -154,112 +149,4 @@ func DecodeStatus(kv *mvccpb.KeyValue) (s Status, err error) {
 		s.Reasons = reason.FromSentences(s.Blocked)
 	}
 	return s, err
-}
-
-// StatusPrefix returns the prefix of the keys that have the statuses of a group's agents, given the prefix of the slots.
-func StatusPrefix(prefix, group string) string { return groupOf(nil, prefix, group).keysOf(agents) }
-
-func (g *Group) agentKey(id string) string { return g.keysOf(agents) + url.QueryEscape(id) }
-
-func (g *Group) cloneKey(id, hostname string) string {
-	return g.agentKey(id) + "/" + url.QueryEscape(hostname)
-}
-
-// Report publishes the status of the machine until the lease ends, and brings its entry in the list of machines up to date.
-// It writes only what has changed. It returns rpctypes.ErrLeaseNotFound if the lease has ended.
-//
-// Cloned machines can share a machine id. Report tells them apart by host name: the
-// second machine gets a separate key below the key of the first.
-func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) error {
-	if err := checkName("machine id", s.ID); err != nil {
-		return err
-	}
-	s.Group = g.group
-	s.CountsUnhealthy, s.CountsByDefault = true, true
-	t := g.begin(ctx, "report status of "+s.ID)
-	err := t.change(func() ([]clientv3.Op, error) {
-		status, lasting, err := g.reports(t, lease, s)
-		return append(lasting, status...), err
-	})
-	if !coordv1.LacksSpace(err) {
-		return err
-	}
-	return t.change(func() ([]clientv3.Op, error) { // the status alone may fit; the entry follows when there is space
-		status, _, err := g.reports(t, lease, s)
-		return status, err
-	})
-}
-
-// reports returns the writes of a status, and those that follow from it.
-func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status, lasting []clientv3.Op, err error) {
-	m := Machine{}.after(&s)
-	k, err := g.readMachine(t, &m)
-	if err != nil {
-		return nil, nil, err
-	}
-	hasRebooted, holds := k.entry.rebootedBy(&s), k.holds(&m)
-	if s.Undecided && !s.Unhealthy && s.Wanted == "" && !(hasRebooted && holds) { // with a slot, that holds back later stages
-		s.Wanted = k.entry.Wanted
-	}
-	s.Forgotten = k.entry.after(&s).Forgotten
-	lasting = g.listAlive(&k, &s, time.Now())
-	var soak []clientv3.Op
-	switch now := time.Now().UTC(); {
-	case k.entry.recoveredBy(&s):
-		soak, err = g.beginSoak(t, s.Stage, now)
-	case hasRebooted && !holds: // by hand, or after a crash
-		soak, err = g.beginSoak(t, s.Stage, cmp.Or(s.Since, now))
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	lasting = append(lasting, soak...)
-	if status = g.putStatus(&k, lease, &s); len(status)+len(lasting) > 0 { // with the entry: the key says that there is one
-		lasting = append(lasting, g.putPresence(&s, lease))
-	}
-	return status, lasting, nil
-}
-
-// beginSoak returns the writes for a machine that has returned without a slot.
-func (g *Group) beginSoak(t *operation, stage int, at time.Time) ([]clientv3.Op, error) {
-	terms, err := t.readTerms()
-	if _, isDamaged := errors.AsType[*DamagedError](err); isDamaged { // no machine gets a slot
-		return nil, nil
-	}
-	if err != nil || terms.Policy.SoakSeconds == 0 {
-		return nil, err
-	}
-	return []clientv3.Op{putJSON(g.standingKey(), terms.Standing.returnLate(stage, at))}, nil
-}
-
-// putStatus returns the writes of a status: none if the store has it under this lease.
-func (g *Group) putStatus(k *machineKeys, lease clientv3.LeaseID, s *Status) (ops []clientv3.Op) {
-	key, stored := g.agentKey(s.ID), k.first
-	isTaken := false
-	if k.first != nil && k.first.Lease != int64(lease) {
-		other, err := DecodeStatus(k.first)
-		isTaken = err == nil && other.Hostname != s.Hostname
-	}
-	if isTaken {
-		key, stored = g.cloneKey(s.ID, s.Hostname), k.second
-	} else if k.second != nil {
-		ops = append(g.deletePresence(s, k.second), clientv3.OpDelete(string(k.second.Key)))
-	}
-	if value := encodeJSON(s); stored.GetLease() != int64(lease) || string(stored.GetValue()) != value {
-		ops = append(append(ops, g.deletePresence(s, stored)...), clientv3.OpPut(key, value, clientv3.WithLease(lease)))
-	}
-	return ops
-}
-
-// StatusOf reads the status of a machine, linearizably. alive is false without one.
-func (g *Group) StatusOf(ctx context.Context, id string) (s Status, alive bool, err error) {
-	if err := checkName("machine id", id); err != nil {
-		return Status{}, false, err
-	}
-	kv, err := g.begin(ctx, "read status of "+id).get(g.agentKey(id))
-	if kv == nil {
-		return s, false, err
-	}
-	s, err = DecodeStatus(kv)
-	return s, true, err
 }

@@ -3,14 +3,10 @@ package slots
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
-	"net/url"
 	"slices"
-	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -30,7 +26,7 @@ type Snapshot struct {
 	Damaged  []*DamagedError       // values that could not be read; they are not in Groups
 	Revision int64
 
-	modified int64 // revision of the last change to a policy, a standing or the history; 1 if there was none
+	modified int64 // for [Semaphores]: revision of the last change to a policy, a standing or the history; 1 if there was none
 	isStale  bool  // see [loader.noteGap]
 
 	claims         []MemberClaim
@@ -54,7 +50,8 @@ type GroupView struct {
 // standing of the group or of the cluster.
 func (s *Snapshot) Stops(group string) *DamagedError {
 	for _, d := range s.Damaged {
-		if d.ID != "" || d.terms && (d.Group == group || d.Group == "") {
+		isOwnTerms := d.terms && slices.Contains([]string{group, ""}, d.Group)
+		if isOwnTerms || d.ID != "" {
 			return d
 		}
 	}
@@ -121,6 +118,7 @@ func (t *operation) readPages(parts []string) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, part := range parts {
 		for from, end := t.prefix+part, clientv3.GetPrefixRangeEnd(t.prefix+part); ; {
 			page, err := t.list(clientv3.OpGet(from, clientv3.WithRange(end),
@@ -184,117 +182,6 @@ func (s *Snapshot) sort() {
 		slices.SortStableFunc(g.Queue, CompareInQueue)
 		s.applyClaims(g)
 	}
-}
-
-// add adds the values of one answer.
-func (s *Snapshot) add(prefix string, page *pb.RangeResponse) {
-	for _, kv := range page.Kvs {
-		if damage := s.addValue(strings.TrimPrefix(string(kv.Key), prefix), kv); damage != nil {
-			s.Damaged = append(s.Damaged, damage)
-		}
-	}
-}
-
-func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
-	if strings.HasPrefix(path, memberClaims) {
-		return s.addClaim(path, kv)
-	}
-	parts := []string{
-		ignoreMissing, rolloutsOnly, termsOfCluster, termsOfGroups, holders, queues, agents, histories, missingPolicies, schedules, entries, missingMarks,
-	}
-	part := parts[slices.IndexFunc(parts, func(part string) bool { return strings.HasPrefix(path, part) })]
-	escaped, _, _ := strings.Cut(path[len(part):], "/")
-	group, err := url.QueryUnescape(escaped)
-	if err != nil {
-		return damaged(kv, err)
-	}
-	isPartOfPolicy := part == missingPolicies || part == ignoreMissing || part == rolloutsOnly
-	isTerms := part == termsOfCluster || part == termsOfGroups || isPartOfPolicy || part == schedules
-	if part == termsOfCluster {
-		group = ""
-	} else if group == "" && isTerms { // it would pass for the cluster, whose terms machines may not write
-		return damaged(kv, errors.New("the key names no group"))
-	}
-	switch {
-	case part == schedules:
-		s.terms(group).Schedule = Schedule{}
-		err = decodeStrictly(kv, &s.terms(group).Schedule)
-	case part == ignoreMissing: // only its existence counts
-		s.terms(group).Policy.IgnoreMissing = true
-	case isPartOfPolicy, isTerms && strings.HasSuffix(path, "/policy"):
-		err = decodePolicy(kv, &s.terms(group).Policy, group != "")
-	case isTerms:
-		err = decodeJSON(kv, &s.terms(group).Standing)
-	case part == holders:
-		err = s.group(group).addHolder(kv)
-	case part == queues:
-		err = s.group(group).addQueued(kv)
-	case part == agents:
-		err = s.group(group).addStatus(group, kv)
-	case part == entries:
-		err = s.group(group).addEntry(path[len(part):], kv)
-	case part == missingMarks:
-		err = s.group(group).addMark(path[len(part):], kv)
-	}
-	if part == termsOfCluster || part == termsOfGroups || part == histories { // only these can change a semaphore
-		s.modified = max(s.modified, kv.ModRevision)
-	}
-	damage, _ := errors.AsType[*DamagedError](err)
-	if damage != nil {
-		damage.Group, damage.terms = group, isTerms
-	}
-	return damage
-}
-
-func (g *GroupView) addHolder(kv *mvccpb.KeyValue) error {
-	switch r, err := decodeRecord(kv, holderGroupAt); {
-	case err != nil:
-		return err
-	case r.StandsFor != "":
-		g.standIns = append(g.standIns, r)
-	default:
-		g.Holders = append(g.Holders, r.Record)
-	}
-	return nil
-}
-
-func (g *GroupView) addQueued(kv *mvccpb.KeyValue) error {
-	r, err := decodeRecord(kv, queuedGroupAt)
-	if err == nil {
-		r.Position = kv.CreateRevision
-		g.Queue = append(g.Queue, r.Request)
-	}
-	return err
-}
-
-func (g *GroupView) addStatus(group string, kv *mvccpb.KeyValue) error {
-	s, err := DecodeStatus(kv)
-	if err == nil {
-		s.Group = group
-		g.Agents = append(g.Agents, s)
-	}
-	return err
-}
-
-func (g *GroupView) addEntry(path string, kv *mvccpb.KeyValue) error {
-	var m Machine
-	err := decodeListed(kv, path, &m, &m)
-	if m.modified != 0 {
-		g.Machines = append(g.Machines, m)
-	}
-	return err
-}
-
-func (g *GroupView) addMark(path string, kv *mvccpb.KeyValue) error {
-	var mark missingMark
-	err := decodeListed(kv, path, &mark, &mark.Machine)
-	if mark.modified != 0 {
-		if g.marks == nil {
-			g.marks = map[string]missingMark{}
-		}
-		g.marks[path] = mark
-	}
-	return err
 }
 
 func (s *Snapshot) group(name string) *GroupView {

@@ -1,0 +1,137 @@
+package slots
+
+import (
+	"errors"
+	"net/url"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+// This file turns the keys of the store into a [Snapshot]. A value that cannot be read does not fail the read. It goes into
+// Snapshot.Damaged, and [Snapshot.Stops] says whether that blocks grants.
+
+// add adds the values of one answer.
+func (s *Snapshot) add(prefix string, page *pb.RangeResponse) {
+	for _, kv := range page.Kvs {
+		if damage := s.addValue(strings.TrimPrefix(string(kv.Key), prefix), kv); damage != nil {
+			s.Damaged = append(s.Damaged, damage)
+		}
+	}
+}
+
+// The parts of the key space that a snapshot can have. One that begins with another comes before it.
+var (
+	partsOfTerms = []string{ignoreMissing, rolloutsOnly, missingPolicies, schedules, termsOfCluster, termsOfGroups}
+	allParts     = slices.Concat(partsOfTerms, []string{holders, queues, agents, histories, entries, missingMarks})
+)
+
+// addValue adds one key. path is its name without the prefix.
+func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
+	if strings.HasPrefix(path, memberClaims) {
+		return s.addClaim(path, kv)
+	}
+
+	// Find the part and the group.
+	part := allParts[slices.IndexFunc(allParts, func(part string) bool { return strings.HasPrefix(path, part) })]
+	rest, isTerms := path[len(part):], slices.Contains(partsOfTerms, part)
+	escaped, _, _ := strings.Cut(rest, "/")
+	group, err := url.QueryUnescape(escaped)
+	switch {
+	case err != nil:
+		return damaged(kv, err)
+	case part == termsOfCluster:
+		group = ""
+	case group == "" && isTerms: // it would pass for the cluster, whose terms machines may not write
+		return damaged(kv, errors.New("the key names no group"))
+	}
+
+	switch part {
+	case termsOfCluster, termsOfGroups:
+		s.modified = max(s.modified, kv.ModRevision)
+		if strings.HasSuffix(path, "/policy") {
+			err = decodePolicy(kv, &s.terms(group).Policy, group != "")
+		} else {
+			err = decodeJSON(kv, &s.terms(group).Standing)
+		}
+	case missingPolicies, rolloutsOnly:
+		err = decodePolicy(kv, &s.terms(group).Policy, true)
+	case ignoreMissing: // only its existence counts
+		s.terms(group).Policy.IgnoreMissing = true
+	case schedules:
+		s.terms(group).Schedule = Schedule{}
+		err = decodeStrictly(kv, &s.terms(group).Schedule)
+	case histories:
+		s.modified = max(s.modified, kv.ModRevision)
+	case holders:
+		err = s.group(group).addHolder(kv)
+	case queues:
+		err = s.group(group).addQueued(kv)
+	case agents:
+		err = s.group(group).addStatus(group, kv)
+	case entries:
+		err = s.group(group).addEntry(rest, kv)
+	case missingMarks:
+		err = s.group(group).addMark(rest, kv)
+	}
+
+	damage, _ := errors.AsType[*DamagedError](err)
+	if damage != nil {
+		damage.Group, damage.terms = group, isTerms
+	}
+	return damage
+}
+
+func (g *GroupView) addHolder(kv *mvccpb.KeyValue) error {
+	switch r, err := decodeRecord(kv, holderGroupAt); {
+	case err != nil:
+		return err
+	case r.StandsFor != "":
+		g.standIns = append(g.standIns, r)
+	default:
+		g.Holders = append(g.Holders, r.Record)
+	}
+	return nil
+}
+
+func (g *GroupView) addQueued(kv *mvccpb.KeyValue) error {
+	r, err := decodeRecord(kv, queuedGroupAt)
+	if err == nil {
+		r.Position = kv.CreateRevision
+		g.Queue = append(g.Queue, r.Request)
+	}
+	return err
+}
+
+func (g *GroupView) addStatus(group string, kv *mvccpb.KeyValue) error {
+	s, err := DecodeStatus(kv)
+	if err == nil {
+		s.Group = group
+		g.Agents = append(g.Agents, s)
+	}
+	return err
+}
+
+// addEntry also adds a machine whose value is damaged, if its key names it. So does addMark.
+func (g *GroupView) addEntry(path string, kv *mvccpb.KeyValue) error {
+	var m Machine
+	err := decodeListed(kv, path, &m, &m)
+	if m.modified != 0 {
+		g.Machines = append(g.Machines, m)
+	}
+	return err
+}
+
+func (g *GroupView) addMark(path string, kv *mvccpb.KeyValue) error {
+	var mark missingMark
+	err := decodeListed(kv, path, &mark, &mark.Machine)
+	if mark.modified != 0 {
+		if g.marks == nil {
+			g.marks = map[string]missingMark{}
+		}
+		g.marks[path] = mark
+	}
+	return err
+}

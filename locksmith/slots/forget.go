@@ -1,0 +1,79 @@
+package slots
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// A machine that was retired looks like one that has crashed, so others wait for it. To forget it ends that wait. An operator
+// can do so, and so can the monitor if the group's policy allows it.
+
+// Forget removes a machine of [Snapshot.Absent] from the list. Its agent lists it again if it returns. An unhealthy machine
+// stays listed, but nobody waits for it until it has recovered. Forget returns [ErrNotMissing] for any other machine that is
+// alive, for one that holds a slot, and if the entry has changed since m was read.
+func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now time.Time) error {
+	t := g.begin(ctx, "forget "+m.Name())
+	t.class = releaseWrite
+
+	return t.changeAndTrim(func() ([]clientv3.Op, error) {
+		k, err := g.readMachine(t, &m)
+		if err != nil {
+			return nil, err
+		}
+		if t.ambiguous != nil && k.entry.modified == 0 { // an earlier commit took place
+			return nil, nil
+		}
+
+		status, lease := k.statusAndLease(&m)
+		if isUnhealthy := status != nil && status.isUnhealthy(); isUnhealthy && !k.holds(&m) {
+			ops, err := g.noteForgotten(t, &m, by, reason, now)
+			return append(ops, g.forgetsUnhealthy(&k, status, lease)...), err
+		}
+
+		if why := k.whyNotForget(&m); why != "" {
+			return nil, t.wrap(fmt.Errorf("%w: %s", ErrNotMissing, why))
+		}
+		return g.forgets(t, &m, by, reason, now)
+	})
+}
+
+// forgetsUnhealthy returns the writes after which nobody waits for an unhealthy machine. Its entry keeps that fact through a
+// restart of its agent, and each report copies it to the status.
+func (g *Group) forgetsUnhealthy(k *machineKeys, s *Status, lease clientv3.LeaseID) []clientv3.Op {
+	entry := k.entry.after(s)
+	entry.Forgotten = true
+	s.Forgotten = true
+	return append(g.putStatus(k, lease, s), g.putPresence(s, lease), putJSON(g.entryKey(&entry), entry))
+}
+
+// whyNotForget returns why the keys do not show the machine as absent, or "".
+func (k *machineKeys) whyNotForget(m *Machine) string {
+	switch {
+	case k.status(m) != nil:
+		return "its agent is alive"
+	case k.holds(m):
+		return "it holds a slot"
+	case k.entry.modified == 0 || k.entry.modified != m.modified:
+		return "its entry has changed"
+	}
+	return ""
+}
+
+// forgets returns the writes that remove a machine from the list.
+func (g *Group) forgets(t *operation, m *Machine, by, reason string, now time.Time) ([]clientv3.Op, error) {
+	ops, err := g.noteForgotten(t, m, by, reason, now)
+	return append(ops, clientv3.OpDelete(g.entryKey(m)), clientv3.OpDelete(g.markKey(m))), err
+}
+
+// noteForgotten returns the write of the history. It also writes the standing as it is, which wakes the queue.
+func (g *Group) noteForgotten(t *operation, m *Machine, by, reason string, now time.Time) ([]clientv3.Op, error) {
+	standing, err := t.get(g.standingKey())
+	return []clientv3.Op{
+		g.putEvent(Event{Time: now, Kind: Forgotten, ID: m.ID, Hostname: m.Hostname, BootID: m.BootID, By: by, Reason: reason}),
+		clientv3.OpPut(g.standingKey(), cmp.Or(string(standing.GetValue()), "{}")),
+	}, err
+}
