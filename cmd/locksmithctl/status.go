@@ -15,6 +15,7 @@ var statusCommand = command{
 	Use:   "status",
 	Short: "Show how many slots are free and which machines hold one",
 	Long: `status shows the number of free slots, the limit, and the ids of the machines that hold a slot.
+If the cluster's limit leaves fewer slots free, status shows that number, and names the limit on standard error.
 -o json shows the complete records with phase, boot id and reason.`,
 	Example: `  locksmithctl status
   locksmithctl status -o json`,
@@ -50,6 +51,9 @@ func (s *session) noteObstacles(state *slots.State) {
 	}
 	if closed := state.Schedule.Closed(time.Now()); closed != nil {
 		s.note("Note: " + line.Printable(closed.Why))
+	}
+	if state.Limit.Group != state.Group {
+		s.note("Note: " + line.Printable(state.Limit.String()))
 	}
 	if len(state.AlsoDown) > 0 {
 		s.note("Down besides the holders: " + line.Printable(state.WhoElseIsDown()))

@@ -90,6 +90,18 @@ func testClusterPause(t *testing.T, member string, store *clientv3.Client) {
 	testenv.Must(t, err)
 	_, err = group.Acquire(harness.Context(t), slots.Request{ID: "mail-1"})
 	testenv.Must(t, err)
+
+	// The cluster's limit is named while it is the tighter one.
+	_, err = group.SetMax(harness.Context(t), 100)
+	testenv.Must(t, err)
+	for _, limit := range []struct {
+		max  *int
+		text string
+	}{{new(50), "At most 50 machines may be down at once in the whole cluster, and "}, {nil, "At most 100 machines may be down at once."}} {
+		_, _, err = group.Fleet.ChangePolicy(harness.Context(t), func(p *slots.Policy) { p.Max = limit.max })
+		testenv.Must(t, err)
+		p.sees(limit.text)
+	}
 }
 
 // testTurns checks when the page expects the turns of a machine in the queue, and of one whose window is closed.

@@ -10,6 +10,8 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file pauses and resumes the reboots of a group or of the whole cluster.
+
 // Paused is a new pause of a group or of the cluster.
 type Paused struct {
 	slots.Pause

@@ -12,6 +12,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has the two ways to make a group continue past a broken machine. Unlock releases its slot. Forget takes it off the
+// list, because a missing or unhealthy machine counts as down even without a slot.
+
 // previewTimeout limits the read of the fleet before an unlock. That read only leads to a note.
 const previewTimeout = 2 * time.Second
 
@@ -48,6 +51,7 @@ func (a *Actions) Unlock(ctx context.Context, q UnlockRequest) (*Unlocked, error
 	if err != nil {
 		return nil, err
 	}
+
 	if q.Fence != 0 && q.Fence != slot.Fence() {
 		return nil, fmt.Errorf("%w: fence %d was followed by %d", slots.ErrNotHeld, q.Fence, slot.Fence())
 	}
@@ -55,11 +59,14 @@ func (a *Actions) Unlock(ctx context.Context, q UnlockRequest) (*Unlocked, error
 	if err := a.spareAgent(ctx, q, &record); err != nil {
 		return nil, err
 	}
+
 	result := &Unlocked{Record: &record, ID: record.ID}
 	result.Notes = a.whoGoesNext(ctx, &record) // afterwards, the next machine may have left the queue already
 	if err := slot.Unlock(ctx, a.By, q.Reason, time.Now()); err != nil {
 		return nil, err
 	}
+
+	// The slot may not have been all that kept the others waiting.
 	if after, err := plan.Read(ctx, a.Group); err == nil {
 		result.Warnings = stillAwaited(after, record.ID)
 	}
@@ -97,7 +104,7 @@ func stillAwaited(p *plan.Plan, id string) (warnings []string) {
 	for _, m := range p.Machines {
 		switch {
 		case m.ID != id:
-		case m.IsBroken() && m.Down:
+		case m.IsDownForHealth():
 			warnings = append(warnings, "this accepts the failed units of "+m.Name()+", so other machines may now follow it. "+
 				"It still counts as down while a health check of its settings fails. To continue in any case, run: "+m.ForgetCommand(p.Group))
 		case m.IsAbsent() && (m.Down || hasLaterStage(p.Machines, m.Stage)):

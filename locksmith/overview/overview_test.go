@@ -139,24 +139,50 @@ func TestStatusKnowsTheCodes(t *testing.T) {
 }
 
 func TestRolloutSharesARootOnlyForTheSameCause(t *testing.T) {
-	failed := plan.Machine{ID: "a", Standing: plan.Settled, Failed: true}
-	missing := plan.Machine{ID: "a", Standing: plan.Missing}
+	failed := &slots.GroupView{Agents: []slots.Status{
+		{ID: "a", State: slots.AgentFailed, CountsByDefault: true}, {ID: "b", State: slots.AgentIdle, CountsByDefault: true},
+	}}
+	silent := &slots.GroupView{Machines: []slots.Machine{{ID: "a", Group: "web"}}}
 	for name, c := range map[string]struct {
-		machine plan.Machine
-		problem report.Problem
-		want    bool
+		group  *slots.GroupView
+		target string
+		state  rollout.State
+		want   bool
 	}{
-		"failed":          {failed, report.Problem{ID: "a", Kind: report.KindFailed}, true},
-		"missing":         {missing, report.Problem{ID: "a", Kind: report.KindMissing}, true},
-		"another machine": {failed, report.Problem{ID: "b", Kind: report.KindFailed}, false},
-		"another cause":   {failed, report.Problem{ID: "a", Kind: report.KindRefused}, false},
+		"failed":          {failed, "a", rollout.Failed, true},
+		"missing":         {silent, "a", rollout.Waiting, true},
+		"another machine": {failed, "b", rollout.Failed, false},
+		"another cause":   {failed, "a", rollout.Refused, false},
 	} {
-		o := &Overview{}
-		o.addGroup(&plan.Plan{Group: "web", Machines: []plan.Machine{c.machine}}, rollout.DefaultStuckAfter, now)
-		o.addRollout(&report.Report{Problems: []report.Problem{c.problem}})
-		if got := o.Problems[0].Root == o.Problems[1].Root; got != c.want {
-			t.Errorf("%s: the findings are %+v", name, o.Problems)
+		fleet := &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": c.group}}
+		view := &rollout.View{
+			Rollout: rollout.Rollout{Group: "web", Machines: 1, Pending: 1, Expires: now.Add(time.Hour)},
+			Targets: []rollout.Machine{{Target: rollout.Target{ID: c.target}, Progress: rollout.Progress{State: c.state}}},
 		}
+
+		o := &Overview{}
+		o.addGroup(plan.Of(fleet, "web", now), rollout.DefaultStuckAfter, now)
+		o.addRollout(report.Of(view, fleet, 0, now))
+		if len(o.Problems) != 2 || (o.Problems[0].Root == o.Problems[1].Root) != c.want {
+			t.Errorf("%s: the problems are %+v", name, o.Problems)
+		}
+	}
+}
+
+func TestFullLimitsAreNamedOnce(t *testing.T) {
+	fleet := &slots.Snapshot{Terms: slots.Terms{Policy: slots.Policy{Max: new(1)}}, Groups: map[string]*slots.GroupView{
+		"db":   {Machines: []slots.Machine{{ID: "silent", Group: "db"}}},
+		"mail": {},
+		"web":  {},
+	}}
+	o := &Overview{}
+	for _, group := range []string{"db", "mail", "web"} {
+		o.addGroup(plan.Of(fleet, group, now), rollout.DefaultStuckAfter, now)
+	}
+
+	want := []slots.Limit{{Group: "db", Max: 1, Taken: 1, WithoutSlot: 1}, {Max: 1, Taken: 1, WithoutSlot: 1}}
+	if !slices.Equal(o.Full, want) {
+		t.Errorf("the full limits are %v, want %v", o.Full, want)
 	}
 }
 

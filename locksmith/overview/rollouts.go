@@ -2,7 +2,8 @@ package overview
 
 import (
 	"cmp"
-	"strings"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/line"
@@ -11,6 +12,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/input"
 )
+
+// This file adds the rollouts to the overview. A failed machine also stops its rollout, so both problems get the same root, and
+// the status shows them as one.
 
 const maxNames = 5 // in a sentence
 
@@ -25,31 +29,53 @@ func stuckAfter(rollouts []*rollout.Rollout, group string) time.Duration {
 	return limit
 }
 
-// addRollout adds a finding for each cause that keeps a rollout from its end, also while other machines still go on.
+// addRollout adds a problem for each cause that keeps a rollout from its end, also while other machines still continue.
 func (o *Overview) addRollout(r *report.Report) {
 	o.Rollouts = append(o.Rollouts, Rollout{ID: r.ID, Group: r.Group, State: string(r.State), Progress: r.Summary})
 	if r.State == report.Paused {
-		o.add(report.RolloutPaused, r.Group, r.ID, report.Decided("paused", r.Paused),
-			rolloutAdvice("to continue", "resume", r.ID), rolloutAdvice("to end it", "cancel", r.ID))
+		o.Problems = append(o.Problems, report.Problem{
+			Code: report.RolloutPaused, Group: r.Group, Subject: r.ID, Why: report.Decided("paused", r.Paused),
+			Advice: []report.Advice{rolloutAdvice("to continue", "resume", r.ID), rolloutAdvice("to end it", "cancel", r.ID)},
+		})
 	}
-	roots, names := o.rootsOf(r)
-	for i, p := range r.Problems {
-		code := report.RolloutStuck
+
+	// Hundreds of machines may refuse a rollout for one reason. Unless they have problems of their own, that is one cause.
+	isKnown := map[string]bool{}
+	for _, p := range o.Problems {
+		isKnown[p.Root] = true
+	}
+	problems := slices.Clone(r.Problems)
+	names := map[string][]string{} // by root
+	for i := range problems {
+		if p := &problems[i]; p.ID != "" && !isKnown[p.Root] {
+			p.Root = fmt.Sprintf("rollout %s %s %s", r.ID, p.Kind, p.Why)
+			names[p.Root] = append(names[p.Root], p.Name())
+		}
+	}
+
+	for _, p := range problems {
+		if who := cmp.Or(line.Few(names[p.Root], ", ", maxNames), p.Name()); who != "" {
+			p.Why = who + ": " + p.Why
+		}
+		delete(names, p.Root) // only the first problem of a cause names all its machines
+
+		p.Code, p.Group, p.Subject = report.RolloutStuck, r.Group, r.ID
 		switch p.Kind {
 		case report.KindFailed:
-			code = report.RolloutFailed
+			p.Code = report.RolloutFailed
 		case report.KindPaused:
-			code = report.RolloutPaused
+			p.Code = report.RolloutPaused
 		}
-		who := cmp.Or(line.Few(names[roots[i]], ", ", maxNames), p.Name())
-		delete(names, roots[i]) // only the first finding of a cause names all its machines
-		o.addWithRoot(roots[i], code, r.Group, r.ID, strings.TrimPrefix(who+": "+p.Why, ": "), p.Advice...)
+		o.Problems = append(o.Problems, p)
 	}
 }
 
 func (o *Overview) addDamagedRollout(r *rollout.Rollout, damage *slots.DamagedError) {
 	o.Rollouts = append(o.Rollouts, Rollout{ID: r.ID, Group: r.Group, State: string(report.Stuck), Progress: "unreadable"})
-	o.add(report.RolloutStuck, r.Group, r.ID, "its key "+damage.Key+" cannot be read: "+damage.Why, rolloutAdvice("then start another", "cancel", r.ID))
+	o.Problems = append(o.Problems, report.Problem{
+		Code: report.RolloutStuck, Group: r.Group, Subject: r.ID, Why: "its key " + damage.Key + " cannot be read: " + damage.Why,
+		Advice: []report.Advice{rolloutAdvice("then start another", "cancel", r.ID)},
+	})
 }
 
 func rolloutAdvice(when, verb, id string) report.Advice {

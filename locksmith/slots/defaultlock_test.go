@@ -67,7 +67,7 @@ func wantAvailable(t *testing.T, g *Group, want int) {
 	state, err := g.State(t.Context())
 	testenv.Must(t, err)
 	s := snapshot(t, g)
-	if planned := s.state(g.Name(), s.Down()); state.Available != want || planned.Available != want {
+	if planned := s.state(g.Name(), s.Down(), s.Limits(s.Down()).Tightest(g.Name())); state.Available != want || planned.Available != want {
 		t.Fatalf("group %s has %d free slots, and %d in a snapshot, want %d", g.Name(), state.Available, planned.Available, want)
 	}
 }

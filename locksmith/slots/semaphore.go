@@ -44,8 +44,9 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 	if err != nil {
 		return "", 0, err
 	}
-	state := v.state(g.group, nil)
-	shown := semaphore{Free: state.Available, Max: state.Max, Holders: []string{}}
+	// The value of CoreOS has no place for other limits: its free slots and its holders add up to its maximum.
+	state := v.state(g.group, nil, Limit{})
+	shown := semaphore{Free: max(0, state.Max-len(state.Holders)), Max: state.Max, Holders: []string{}}
 	if state.Pause != nil {
 		shown.Free = 0
 	}

@@ -3,17 +3,95 @@ package slots
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
+// This file sums up a group for people: how many slots are free, and under which limit. It counts the machines that are down
+// in the same way as a grant does, so that a summary never shows a free slot which the limits would refuse.
+
+// Limit is the limit of a group or of the cluster, and how much of it is in use.
+type Limit struct {
+	Group       string `json:"group,omitempty"` // "" for the cluster
+	Max         int    `json:"max"`
+	Taken       int    `json:"taken"`                  // the machines that count as down. They may be more than Max
+	WithoutSlot int    `json:"without_slot,omitempty"` // those of them that are silent, missing or unhealthy
+}
+
+// Free returns how many further machines may go down.
+func (l Limit) Free() int { return max(0, l.Max-l.Taken) }
+
+// Usage returns a text such as "1 of 2 slots taken".
+func (l Limit) Usage() string { return fmt.Sprintf("%d of %d slots taken", l.Taken, l.Max) }
+
+// String is Usage with the owner of the limit.
+func (l Limit) String() string {
+	text := l.Usage() + " in the cluster"
+	if l.Group != "" {
+		text = l.Usage() + " in group " + l.Group
+	}
+	if l.WithoutSlot > 0 {
+		text += fmt.Sprintf(" (%d down without a slot)", l.WithoutSlot)
+	}
+	return text
+}
+
+// Limits has the limits of all groups and of the cluster.
+type Limits struct {
+	fleet *Snapshot
+	down  *downCounts
+}
+
+// Limits returns the limits of the fleet, given [Snapshot.Down].
+func (s *Snapshot) Limits(down []*Obstacle) Limits { return Limits{s, newDownCounts(down)} }
+
+// Of returns the limit of a group or, with "", of the cluster.
+func (all Limits) Of(group string) Limit {
+	down := all.down.of(group).machines
+	l := Limit{Group: group, Max: all.fleet.Policy.MaxOr(MaxSlots), Taken: len(down)}
+	if group != "" {
+		l.Max = all.fleet.Rules(group).Group.MaxOr(DefaultMax)
+	}
+
+	for _, o := range down {
+		if o.Slot == nil {
+			l.WithoutSlot++
+		}
+	}
+	return l
+}
+
+// Tightest returns the limit that leaves a group the fewest free slots. Of equal ones, it prefers the group's own.
+func (all Limits) Tightest(group string) Limit {
+	limits := []Limit{all.Of(group)}
+	if all.fleet.Policy.Max != nil {
+		limits = append(limits, all.Of(""))
+	}
+
+	// A restart in the queue also needs room in the group of its machine. That concerns only some machines of the queue, so
+	// such a limit is shown only when it is reached.
+	isKnown := map[string]bool{"": true}
+	for _, r := range cmp.Or(all.fleet.Groups[group], &GroupView{}).Queue {
+		if isKnown[r.Home] {
+			continue
+		}
+		isKnown[r.Home] = true
+		if home := all.Of(r.Home); home.Free() == 0 {
+			limits = append(limits, home)
+		}
+	}
+	return slices.MinFunc(limits, func(a, b Limit) int { return cmp.Compare(a.Free(), b.Free()) })
+}
+
 // State sums up the slots of a group at one revision of the store.
 type State struct {
-	Available int      `json:"available"` // how many slots are free
+	Available int      `json:"available"` // how many slots are free, under Limit
 	Group     string   `json:"group"`
 	Max       int      `json:"max"`
+	Limit     Limit    `json:"limit"`           // see [Limits.Tightest]
 	Pause     *Pause   `json:"pause,omitempty"` // of the group or, if it is not paused, of the cluster
 	Holders   []Record `json:"holders"`         // in ascending order of machine id, never nil
 	Waiting   int      `json:"waiting"`         // machines in the queue
@@ -28,18 +106,19 @@ type State struct {
 // States returns the states of all groups, by name.
 func (s *Snapshot) States() []*State {
 	all, down := []*State{}, s.Down()
+	limits := s.Limits(down)
 	for _, name := range slices.Sorted(maps.Keys(s.Groups)) {
-		all = append(all, s.state(name, down))
+		all = append(all, s.state(name, down, limits.Tightest(name)))
 	}
 	return all
 }
 
 // state returns the state of a group, given [Snapshot.Down].
-func (s *Snapshot) state(group string, down []*Obstacle) *State {
+func (s *Snapshot) state(group string, down []*Obstacle, limit Limit) *State {
 	g := s.group(group)
 	state := &State{
 		Group: group, Max: g.Policy.MaxOr(DefaultMax), Pause: cmp.Or(g.Standing.Pause, s.Standing.Pause),
-		Holders: g.Holders, Waiting: len(g.Queue), Revision: s.Revision, Schedule: g.Schedule,
+		Limit: limit, Available: limit.Free(), Holders: g.Holders, Waiting: len(g.Queue), Revision: s.Revision, Schedule: g.Schedule,
 	}
 
 	counted := newUsage()
@@ -52,8 +131,6 @@ func (s *Snapshot) state(group string, down []*Obstacle) *State {
 			state.AlsoDown = append(state.AlsoDown, o)
 		}
 	}
-
-	state.Available = max(0, state.Max-len(counted.machines))
 	return state
 }
 
@@ -94,7 +171,8 @@ func (g *Group) State(ctx context.Context) (*State, error) {
 		return nil, err
 	}
 
-	state := s.state(g.group, s.Down())
+	down := s.Down()
+	state := s.state(g.group, down, s.Limits(down).Tightest(g.group))
 	state.Waiting = int(found[0].Count)
 	return state, nil
 }

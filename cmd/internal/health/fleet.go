@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/coordd/coordd/locksmith/operator/report"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/recipes/human"
 )
 
@@ -23,7 +24,19 @@ func judgeMachines(f *facts, found *findings) (State, string) {
 	}
 	summary := list(count(fleet.Machines, "machine")+" in "+count(fleet.Groups, "group"),
 		some(fleet.Down, "down for up to "+human.Age(f.now.Sub(fleet.DownSince))), some(fleet.Waiting, "waiting for a turn"), some(fleet.Absent, "not responding"))
-	return OK, summary + uncertainClaims(f)
+	return OK, summary + fullLimits(fleet.Full) + uncertainClaims(f)
+}
+
+// fullLimits continues the summary of the machines with the limits that let no further machine go down.
+func fullLimits(limits []slots.Limit) string {
+	if len(limits) == 0 {
+		return ""
+	}
+	var texts []string
+	for _, limit := range limits {
+		texts = append(texts, limit.String())
+	}
+	return "; " + few(texts)
 }
 
 func judgeRollouts(f *facts, found *findings) (State, string) {

@@ -390,6 +390,16 @@ func TestHeadlinesOfFindings(t *testing.T) {
 	}
 }
 
+func TestSummaryNamesFullLimits(t *testing.T) {
+	f := healthy()
+	f.fleet.value.Full = []slots.Limit{{Group: "db", Max: 1, Taken: 1, WithoutSlot: 1}, {Max: 2, Taken: 2}}
+
+	const want = "; 1 of 1 slots taken in group db (1 down without a slot), 2 of 2 slots taken in the cluster"
+	if got := judge(f).Only(Machines).Areas[0].Summary; !strings.Contains(got, want) {
+		t.Errorf("the summary is %q, want %q in it", got, want)
+	}
+}
+
 func TestLostHostIsOneProblem(t *testing.T) {
 	for member, want := range map[string]int{"n3": 1, "n2": 2, "": 2} {
 		f := healthy()

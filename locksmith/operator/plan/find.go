@@ -2,16 +2,16 @@ package plan
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/host/unitname"
-	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// Each action looks for its machine among those that it can apply to: unlock among the holders, forget among those that others
+// may wait for, and so on. So a name that two machines share still works if the action fits only one of them.
 
 // FindForgettable returns the entry of the silent, missing or unhealthy machine with this id or host name. A machine that
 // was installed again has its name twice in the list: the entry that is alive is not meant. FindForgettable returns
@@ -21,6 +21,7 @@ func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.
 	if err != nil {
 		return nil, err
 	}
+
 	var found []slots.Machine
 	for _, a := range s.Absent(g.Name()) {
 		if isCalled(a.ID, a.Hostname, name) {
@@ -32,19 +33,16 @@ func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.
 	if len(found) == 0 && len(machines) > 0 {
 		found = forgettable(s.Groups[g.Name()], machines)
 	}
-	if len(found) == 1 {
-		return &found[0], nil
-	}
-	if len(found) > 1 {
-		var names []string
-		for _, m := range found {
-			names = append(names, m.Name()+" ("+m.ID+")")
-		}
-		return nil, &NameError{len(found), fmt.Sprintf("%q may be any of %s", name, strings.Join(names, ", "))}
-	}
+
 	switch {
-	case len(machines) == 0:
-		return nil, &NameError{0, fmt.Sprintf("no machine of the group is called %q", name)}
+	case len(found) == 1:
+		return &found[0], nil
+	case len(found) > 1, len(machines) == 0:
+		var candidates []Machine
+		for _, m := range found {
+			candidates = append(candidates, Machine{ID: m.ID, Hostname: m.Hostname})
+		}
+		return nil, nameError(name, candidates)
 	case machines[0].Holder != nil:
 		return nil, fmt.Errorf("%w: %q holds a slot; %s", slots.ErrNotMissing, name, machines[0].Holder.HowToRelease())
 	}
@@ -70,18 +68,19 @@ func FindMachine(ctx context.Context, g *slots.Group, name string, force bool, n
 	if err != nil {
 		return nil, err
 	}
+
 	p := Of(s, g.Name(), now)
 	found := named(p.Machines, name) // a machine that was installed again has its name in the history too
 	if len(found) == 0 {
 		found = named(p.known(events, now), name)
 	}
-	switch {
-	case len(found) == 0 && force:
-		found = []Machine{{ID: name}}
-	case len(found) == 0:
-		return nil, &NameError{0, fmt.Sprintf("no machine of the group is called %q", name)}
-	case slices.ContainsFunc(found, func(m Machine) bool { return m.ID != found[0].ID }):
-		return nil, ambiguous(name, found)
+	if len(found) == 0 && force {
+		return &Machine{ID: name}, nil
+	}
+
+	isOther := func(m Machine) bool { return m.ID != found[0].ID } // clones count as one
+	if len(found) == 0 || slices.ContainsFunc(found, isOther) {
+		return nil, nameError(name, found)
 	}
 	return &found[0], nil
 }
@@ -96,6 +95,7 @@ func FindHeld(ctx context.Context, g *slots.Group, name string, now time.Time) (
 	if damage := s.Stops(g.Name()); damage != nil && damage.ID == "" {
 		return nil, damage
 	}
+
 	p := Of(s, g.Name(), now)
 	var found []Machine
 	for _, h := range p.Schedule.Holds {
@@ -104,57 +104,110 @@ func FindHeld(ctx context.Context, g *slots.Group, name string, now time.Time) (
 			found = append(found, Machine{ID: h.ID, Hostname: h.Hostname})
 		}
 	}
+
 	switch len(found) {
 	case 0:
 		return nil, fmt.Errorf("%q: %w", name, slots.ErrNotOnHold)
 	case 1:
 		return &found[0], nil
 	}
-	return nil, ambiguous(name, found)
+	return nil, nameError(name, found)
 }
 
-func named(machines []Machine, name string) []Machine {
-	return slices.DeleteFunc(slices.Clone(machines), func(m Machine) bool { return !isCalled(m.ID, m.Hostname, name) })
-}
+// IDOf returns the id of the group's machine with this id or host name. A name that no machine has is an id itself. It
+// returns a [*NameError] if several machines have the name.
+func IDOf(ctx context.Context, g *slots.Group, name string) (string, error) {
+	if _, isAlive, err := g.StatusOf(ctx, name); isAlive || err != nil {
+		return name, err
+	}
+	snapshot, err := g.Snapshot(ctx)
+	if err != nil {
+		return "", err
+	}
 
-// isCalled reports whether name is the id of a machine, or its host name with or without the domain.
-func isCalled(id, hostname, name string) bool {
-	return id == name || hostname != "" && (slots.SameHost(hostname, name) || line.Printable(hostname) == name)
-}
-
-// Location has the groups that know a name, each list in ascending order.
-type Location struct {
-	Homes   []string // list a machine of that name, or have its agent
-	Slots   []string // have given it a slot
-	Holds   []string // have it on hold
-	Similar []string // have a machine whose id or host name begins with the name
-}
-
-// Locate looks for an id or a host name in all groups of machines. The plans of those also show the restarts of units.
-func Locate(s *slots.Snapshot, name string, now time.Time) (found Location) {
-	for _, group := range slices.Sorted(maps.Keys(s.Groups)) {
-		if unitname.IsGroup(group) {
-			continue
+	var ids []string
+	for _, m := range Of(snapshot, g.Name(), time.Now()).Machines {
+		if m.ID == name {
+			return name, nil
 		}
-		g := s.Groups[group]
-		var machines []Machine
-		for _, a := range g.Agents {
-			machines = append(machines, Machine{ID: a.ID, Hostname: a.Hostname})
-		}
-		for _, m := range g.Machines {
-			machines = append(machines, Machine{ID: m.ID, Hostname: m.Hostname})
-		}
-		if len(named(machines, name)) > 0 {
-			found.Homes = append(found.Homes, group)
-		} else if len(find(machines, name)) > 0 {
-			found.Similar = append(found.Similar, group)
-		}
-		if slices.ContainsFunc(g.Holders, func(r slots.Record) bool { return isCalled(r.ID, r.Hostname, name) }) {
-			found.Slots = append(found.Slots, group)
-		}
-		if slices.ContainsFunc(Current(g.Schedule, now).Holds, func(h slots.MachineHold) bool { return isCalled(h.ID, h.Hostname, name) }) {
-			found.Holds = append(found.Holds, group)
+		if isCalled(m.ID, m.Hostname, name) {
+			ids = append(ids, m.ID)
 		}
 	}
-	return found
+
+	switch len(ids) {
+	case 0:
+		return name, nil
+	case 1:
+		return ids[0], nil
+	}
+	return "", severalIDs(name, ids)
+}
+
+// FindSlot finds the slot of a machine by its id or its host name, with or without the domain. It returns [slots.ErrNotHeld] if
+// there is none, and a [*NameError] if there are several.
+func FindSlot(ctx context.Context, g *slots.Group, name string) (*slots.Slot, error) {
+	slot, err := g.Find(ctx, name)
+	if !errors.Is(err, slots.ErrNotHeld) {
+		return slot, err
+	}
+	snapshot, err := g.Snapshot(ctx) // unlike the group's state, it tolerates records that cannot be read
+	if err != nil {
+		return nil, err
+	}
+
+	var ids []string
+	for _, m := range Of(snapshot, g.Name(), time.Now()).Machines {
+		r := m.Holder
+		if r == nil || r.Group != g.Name() {
+			continue
+		}
+		if isCalled(r.ID, r.Name(), name) || isCalled(m.ID, m.Name(), name) { // it may have been renamed
+			ids = append(ids, r.ID)
+		}
+	}
+
+	switch len(ids) {
+	case 0:
+		return nil, slots.ErrNotHeld
+	case 1:
+		return g.Find(ctx, ids[0])
+	}
+	return nil, severalIDs(name, ids)
+}
+
+// FindDefaultLock returns the default lock of the machine of a group that has this ID or host name. With orUnlisted, the name may
+// also be the ID of a lock whose machine no group lists, such as "maintenance". FindDefaultLock returns [slots.ErrNotHeld] if there
+// is no such lock, and a [*NameError] if there are several.
+func FindDefaultLock(s *slots.Snapshot, group, name string, orUnlisted bool) (*slots.Record, error) {
+	var found []slots.Record
+	var ids []string
+	for _, r := range s.Holders() {
+		if !r.IsDefaultLock() {
+			continue
+		}
+		isOfGroup := r.IsOfGroup(group) && isCalled(r.ID, r.Hostname, name)
+		isUnlisted := r.ID == name && !isListed(s, r.ID)
+		if isOfGroup || orUnlisted && isUnlisted {
+			found, ids = append(found, r), append(ids, r.ID)
+		}
+	}
+
+	switch len(found) {
+	case 0:
+		return nil, slots.ErrNotHeld
+	case 1:
+		return &found[0], nil
+	}
+	return nil, severalIDs(name, ids)
+}
+
+// isListed reports whether any group lists a machine with this ID.
+func isListed(s *slots.Snapshot, id string) bool {
+	for _, g := range s.Groups {
+		if slices.ContainsFunc(g.Machines, func(m slots.Machine) bool { return m.ID == id }) {
+			return true
+		}
+	}
+	return false
 }

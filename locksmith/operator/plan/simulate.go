@@ -48,7 +48,7 @@ func Simulate(rules slots.Rules, machines []slots.Request, each time.Duration, f
 	}
 
 	for _, turn := range s.remaining() {
-		rollout.Never = append(rollout.Never, Waiting(turn))
+		rollout.Never = append(rollout.Never, waiting(turn.Request, nil, turn.Verdict))
 	}
 	return rollout
 }

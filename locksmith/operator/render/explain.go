@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/coordd/coordd/locksmith/internal/agent"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/plan"
@@ -14,6 +13,8 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 	"github.com/coordd/coordd/recipes/input"
 )
+
+// This file writes the output of 'locksmithctl explain' and 'locksmithctl history'.
 
 var meanings = map[plan.Progress]string{
 	plan.Holds:   "holds a slot",
@@ -27,13 +28,13 @@ var meanings = map[plan.Progress]string{
 }
 
 // keptMeanings are for the states of an agent in which neither the window nor a blocker keeps it from the queue.
-var keptMeanings = map[string]string{
-	agent.Idle.String():       "needs a reboot or an update, and is not in the queue yet",
-	agent.Queued.String():     "needs a reboot or an update, and is not in the queue yet",
-	agent.Draining.String():   "has lost its slot; it finishes the running hook, then undoes its drain",
-	agent.GivingUp.String():   "has lost its slot, and undoes its drain",
-	agent.Gone.String():       "has lost its slot during its reboot",
-	agent.BackingOff.String(): "needs a reboot or an update, and waits for reboot.back_off after its last attempt",
+var keptMeanings = map[slots.AgentState]string{
+	slots.AgentIdle:       "needs a reboot or an update, and is not in the queue yet",
+	slots.AgentQueued:     "needs a reboot or an update, and is not in the queue yet",
+	slots.AgentDraining:   "has lost its slot; it finishes the running hook, then undoes its drain",
+	slots.AgentGivingUp:   "has lost its slot, and undoes its drain",
+	slots.AgentGone:       "has lost its slot during its reboot",
+	slots.AgentBackingOff: "needs a reboot or an update, and waits for reboot.back_off after its last attempt",
 }
 
 // meaningOf returns the end of the sentence that says how far a machine is.
@@ -53,8 +54,8 @@ func meaningOf(m *plan.Machine, isInRollout bool) string {
 		return "needs no reboot, but is not healthy"
 	case m.Standing == plan.Settled && isInRollout:
 		return "is idle, but a rollout includes it"
-	case isKept && keptMeanings[string(m.State)] != "":
-		return keptMeanings[string(m.State)]
+	case isKept && keptMeanings[m.State] != "":
+		return keptMeanings[m.State]
 	case isKept && m.Hold != nil:
 		return "needs a reboot or an update, but is on hold"
 	case isKept && m.IsBound():
@@ -74,6 +75,7 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 			fmt.Fprintf(w, "  %-11s %s\n", field.name+":", line.Printable(field.text))
 		}
 	}
+
 	since := "Since:"
 	if m.Standing == plan.Missing {
 		since = "Last seen:"
@@ -86,6 +88,7 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 			fmt.Fprintf(w, "  %-11s %s (%s)\n", field.name, human.Time(field.at.Local()), age(field.at))
 		}
 	}
+
 	for _, why := range m.Why {
 		fmt.Fprintf(w, "  %-11s %s\n", "Because:", line.Printable(why))
 	}
@@ -95,15 +98,18 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 	if !m.Opens.IsZero() {
 		fmt.Fprintf(w, "  %-11s %s\n", "Not before:", human.Time(m.Opens.Local()))
 	}
+
+	// What the operator can do.
 	if m.Hold != nil {
 		fmt.Fprintf(w, "To end its hold, run: %s\n", slots.Locksmithctl("--group "+input.ShellWord(group)+" unhold", m.Name()))
 	}
-	unlock := slots.UnlockCommand(group, m.Name())
-	if m.Holder != nil && plan.IsUndone(m.Holder) {
+	switch unlock := slots.UnlockCommand(group, m.Name()); {
+	case m.Holder == nil:
+	case plan.IsUndone(m.Holder):
 		fmt.Fprintf(w, "Repair it; 'journalctl -u locksmithd' there shows what has failed. To let another machine go down, run: %s\n", unlock)
-	} else if m.Holder != nil && m.Reasons.Has(reason.UpdateFailed) {
+	case m.Reasons.Has(reason.UpdateFailed):
 		fmt.Fprintf(w, "It keeps its slot until 'locksmithctl rollout retry', or until you run: %s\n", unlock)
-	} else if m.Holder != nil && plan.HasFailed(m.Holder) && m.Holder.Group == group {
+	case plan.HasFailed(m.Holder) && m.Holder.Group == group:
 		fmt.Fprintf(w, "It keeps its slot until its health checks and hooks pass, or until you run: %s\n", unlock)
 	}
 	if m.Unhealthy {
@@ -112,6 +118,7 @@ func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []stri
 	if m.IsAbsent() {
 		fmt.Fprintf(w, "It stays listed until its agent returns, or until you run: %s\n", m.ForgetCommand(group))
 	}
+
 	printDamage(w, m.Damaged)
 	if len(m.History) > 0 {
 		fmt.Fprintln(w)

@@ -10,6 +10,8 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file writes the output of 'locksmithctl members': which machine runs which member of the store.
+
 // Roster writes the members of the store with their claims, in the order of their names.
 func Roster(w io.Writer, r *quorum.Roster) {
 	printClaim := func(name, role string, c slots.MemberClaim) {

@@ -10,6 +10,8 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
+// This file writes the output of 'locksmithctl policy', and the list of holds.
+
 // Policy writes the limits and the schedule of a group, or the limits of the cluster.
 func Policy(w io.Writer, p *slots.Policy, schedule *slots.Schedule, cluster bool) {
 	count := func(n int) string {

@@ -16,6 +16,8 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// This file writes the output of 'locksmithctl rollout start', 'status' and 'list'.
+
 const (
 	maxNamesInLine   = 10
 	maxProblemsShown = 10
@@ -175,19 +177,29 @@ func printExpectedEnd(w io.Writer, r *report.Report) {
 // printActive writes which machines act now or, if none does, what the first of the others waits for.
 func printActive(w io.Writer, r *report.Report) {
 	var active []string
-	for _, m := range r.Targets {
-		if m.IsActive() && !m.Stuck {
+	var checked, next *report.Machine // the first machine whose checks give a reason, and the first that waits
+	for i := range r.Targets {
+		switch m := &r.Targets[i]; {
+		case m.Stuck: // the problems tell of it
+		case m.State == rollout.Waiting:
+			next = cmp.Or(next, m)
+		case m.IsActive():
 			active = append(active, fmt.Sprintf("%s (%s)", m.Name, m.State))
+			if m.State == rollout.Checking && m.Why != "" {
+				checked = cmp.Or(checked, m)
+			}
 		}
 	}
-	next := slices.IndexFunc(r.Targets, func(m report.Machine) bool { return m.State == rollout.Waiting && !m.Stuck })
-	if len(active) > 0 {
+
+	switch {
+	case len(active) > 0:
 		fmt.Fprintf(w, "In progress: %s\n", Few(active))
-		if i := slices.IndexFunc(r.Targets, func(m report.Machine) bool { return m.State == rollout.Checking && !m.Stuck && m.Why != "" }); i >= 0 {
-			fmt.Fprintf(w, "%s is being checked: %s\n", line.Printable(r.Targets[i].Name), line.Printable(r.Targets[i].Why))
+		if checked != nil {
+			fmt.Fprintf(w, "%s is being checked: %s\n", line.Printable(checked.Name), line.Printable(checked.Why))
 		}
-	} else if next >= 0 && r.Targets[next].Why != "" && (r.State == report.Running || r.State == report.Stuck || r.State == report.Failed) {
-		fmt.Fprintf(w, "%s waits: %s\n", line.Printable(r.Targets[next].Name), line.Printable(r.Targets[next].Why))
+	case r.State.IsOver(), r.State == report.Scheduled, r.State == report.Paused: // the state says why machines wait
+	case next != nil && next.Why != "":
+		fmt.Fprintf(w, "%s waits: %s\n", line.Printable(next.Name), line.Printable(next.Why))
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// This file writes the table that the status of an update rollout has: what each machine has installed, and whether it has rebooted.
+
 const maxUpdatesShown = 20
 
 // printUpdates writes what the updates that have ended have changed. Unless all are wanted, it keeps the first ones, and those with
@@ -26,10 +28,12 @@ func printUpdates(w io.Writer, r *report.Report, all bool) {
 	fmt.Fprintln(w, "\nMACHINE\tPACKAGES\tKERNEL\tREBOOTED\tNOTE")
 	hidden, untried := 0, 0
 	for i, m := range updated {
-		if m.Update.Untried.Count > 0 {
+		fits := i < maxUpdatesShown
+		if m.Update.Untried.Count > 0 { // these have a quota of their own
 			untried++
+			fits = untried <= maxUpdatesShown
 		}
-		if !all && i >= maxUpdatesShown && (m.Update.Untried.Count == 0 || untried > maxUpdatesShown) {
+		if !fits && !all {
 			hidden++
 			continue
 		}

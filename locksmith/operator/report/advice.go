@@ -8,6 +8,8 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// This file has the commands that problems suggest. Operators paste them, so every name in them is quoted for a shell.
+
 // Advice is a command that helps.
 type Advice struct {
 	When    string `json:"when"`    // such as "if it is gone for good"
@@ -51,22 +53,6 @@ func forgetAdvice(group string, m *plan.Machine) Advice {
 	return Advice{"if it is gone for good or no longer runs an agent", m.ForgetCommand(group)}
 }
 
-// DamageAdvice returns the command that removes a key which cannot be read.
-func DamageAdvice(d *slots.DamagedError) Advice {
-	if d.ID != "" {
-		return Advice{"when you have checked the machine", slots.Locksmithctl("--group "+input.ShellWord(d.Group)+" unlock --force --reason unreadable", d.ID)}
-	}
-	return Advice{"if no newer release has written it; then set its limits again", "coordctl del " + input.ShellWord(d.Key)}
-}
-
-// LimitAdvice returns the command that lets one machine of a group or, with "", of the cluster go down.
-func LimitAdvice(group string) Advice {
-	if group == "" {
-		return Advice{"to continue", "locksmithctl policy --cluster --max 1"}
-	}
-	return Advice{"to continue", "locksmithctl --group " + input.ShellWord(group) + " set-max 1"}
-}
-
 // UpdateCommand returns the command that updates a group now.
 func UpdateCommand(group string) string {
 	return "locksmithctl rollout start --group " + input.ShellWord(group) + " --update"
@@ -78,3 +64,15 @@ func UnlockCommand(r *slots.Record) string { return slots.UnlockCommand(r.Group,
 func startAgent() Advice { return Advice{"there, if the machine runs", "systemctl restart locksmithd"} }
 
 func checkThere() Advice { return Advice{"there", "locksmithd check"} }
+
+// unhealthyAdvice returns what helps with a machine that [plan.Machine.IsBroken].
+func unhealthyAdvice(group string, m *plan.Machine) []Advice {
+	advice := lookAdvice(group, m.Name())
+	switch {
+	case m.Forgotten:
+		return advice
+	case m.Down:
+		return append(advice, Advice{"to let others go down", m.ForgetCommand(group)})
+	}
+	return append(advice, Advice{"to make others wait", "locksmithctl --group " + input.ShellWord(group) + " policy --count-missing"})
+}

@@ -39,7 +39,10 @@ func ClaimsWithoutAgent(claims []slots.MemberClaim, fleet *slots.Snapshot) (foun
 			return other.ClusterID == c.ClusterID && other.MemberID == c.MemberID && other.Machine == c.Machine
 		}
 		hadAgent := c.Source != slots.ClaimOperator || isListed[c.Machine]
-		if hadAgent && !c.IsLearner && !slices.ContainsFunc(current, isSame) && !slices.ContainsFunc(found, isSame) {
+		if c.IsLearner || !hadAgent {
+			continue
+		}
+		if !slices.ContainsFunc(current, isSame) && !slices.ContainsFunc(found, isSame) {
 			found = append(found, c)
 		}
 	}

@@ -13,20 +13,14 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
+// This file says what is wrong with one machine, given its line in the plan. Most waits are normal, so most cases become a problem
+// only when they have lasted too long.
+
 // OverdueAfter is for how long a machine may need a reboot.
 const OverdueAfter = 14 * 24 * time.Hour
 
 // triggerGrace is how long the triggers of a machine may take to give their first answer.
 const triggerGrace = 5 * time.Minute
-
-// States of an agent, as in its status.
-const (
-	agentClosed     = "closed"
-	agentBlocked    = "blocked"
-	agentBackingOff = "backing off"
-	agentUpdating   = "updating"
-	agentFailed     = "failed"
-)
 
 // Diagnose says what is wrong with a machine of a group, for the status, the console and notifications. It needs no
 // rollout. stuckAfter is how long one step may take.
@@ -37,10 +31,14 @@ func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.
 	if p != nil && hasDiedWithSlot(m) {
 		p.Advice = append(p.Advice, Advice{"and then, if it is gone for good", m.ForgetCommand(group)})
 	}
-	tellsOfHealth := m.Failed || (p != nil && m.Standing == plan.Settled)
-	if m.IsBroken() && !isRecovering(m) && !tellsOfHealth {
+
+	switch {
+	case !m.IsBroken(), isRecovering(m): // there is nothing to say about its health
+	case m.Failed, p != nil && m.Standing == plan.Settled: // its other problem says it
+	default:
 		problems = append(problems, *brokenProblem(MachineUnhealthy, group, m))
 	}
+
 	if p == nil {
 		p = diagnoseLatent(group, m, now)
 	}
@@ -52,7 +50,10 @@ func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.
 
 // hasDiedWithSlot reports whether a machine would be missing if it had no slot. So 'unlock' alone does not let the others go on.
 func hasDiedWithSlot(m *plan.Machine) bool {
-	return m.Holder != nil && m.Holder.TakenBy == slots.TakenByAgent && m.Holder.Home == "" && m.State == ""
+	if m.Holder == nil || m.State != "" {
+		return false
+	}
+	return m.Holder.TakenBy == slots.TakenByAgent && m.Holder.Home == ""
 }
 
 // diagnoseUrgent returns the problem for which a machine cannot go on without a person, or nil.
@@ -60,6 +61,7 @@ func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now
 	p := machineProblem(MachineStuck, m, explainAdvice(group, m.Name()))
 	p.Kind = KindStuck
 	limit := m.Since.Add(stuckAfter)
+
 	switch {
 	case m.Holder != nil:
 		return diagnoseHolder(m, stuckAfter, now)
@@ -76,24 +78,24 @@ func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now
 	case m.AwaitsKernel() && now.After(limit):
 		p.Because(reason.Overdue, "it has been waiting for more than "+human.Duration(stuckAfter), m.Reasons...)
 		p.Since = limit
-	case m.Standing != plan.Kept, m.IsBound():
+	case m.Standing != plan.Kept, m.IsBound(): // it waits for its turn, or for a rollout
 		return nil
-	case m.State == agentUpdating && now.After(limit): // somebody has released its slot
+	case m.State == slots.AgentUpdating && now.After(limit): // somebody has released its slot
 		p.Because(reason.Overdue, overdueUpdate(stuckAfter), m.Reasons...)
 		p.Since = limit
-	case m.State == agentBackingOff:
-		p.markFailed()
+	case m.State == slots.AgentBackingOff:
+		p.classify(MachineFailed, KindFailed)
 		p.Because(reason.ActionFailed, "its attempt to reboot has failed", m.Reasons...)
 	case m.Reasons.Has(reason.Preparing): // a large fleet spreads its downloads, and a preparation that hangs fails
 		return nil
-	case m.State == agentBlocked && now.After(limit):
+	case m.State == slots.AgentBlocked && now.After(limit):
 		p.Because(reason.Overdue, "it has been blocked for more than "+human.Duration(stuckAfter), m.Reasons...)
 		p.Since = limit
 		if m.Reasons.Has(reason.Settings) {
-			p.Code = SettingsInvalid
+			p.classify(SettingsInvalid, KindStuck)
 			p.Advice = []Advice{checkThere()}
 		}
-	case m.State == agentClosed && m.Opens.IsZero():
+	case m.State == slots.AgentClosed && m.Opens.IsZero():
 		p.Because(reason.NoWindow, "no window will open for it", m.Reasons...)
 	default:
 		return nil
@@ -126,10 +128,9 @@ func namesFailedUnit(r reason.Reason) bool { return r.Code == reason.Unhealthy &
 
 // machineProblem returns a problem with the reasons that the plan gives for a machine.
 func machineProblem(code Code, m *plan.Machine, advice ...Advice) *Problem {
-	return &Problem{
-		Code: code, ID: m.ID, Hostname: m.Hostname, Since: m.Since,
-		Why: strings.Join(m.Why, "; "), Reasons: m.Reasons, Advice: advice,
-	}
+	p := newProblem(code, "", m.Identity(), advice...)
+	p.Since, p.Why, p.Reasons = m.Since, strings.Join(m.Why, "; "), m.Reasons
+	return p
 }
 
 // brokenProblem is machineProblem for a machine that [plan.Machine.IsBroken].
@@ -169,17 +170,15 @@ func outlook(m *plan.Machine) string {
 
 // diagnoseSlot finds a slot that will not be released without a person.
 func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now time.Time) *Problem {
-	p := &Problem{
-		Code: MachineStuck, Kind: KindStuck, ID: r.ID, Hostname: r.Hostname,
-		Since: r.PhaseSince.Add(stuckAfter), Advice: slotAdvice(r),
-	}
+	p := newProblem(MachineStuck, KindStuck, r.Identity(), slotAdvice(r)...)
+	p.Since = r.PhaseSince.Add(stuckAfter)
 	if r.TakenBy == slots.TakenByFleetLock { // each successful request moves PhaseSince, and the client may never reboot
 		p.Since = r.Since.Add(stuckAfter)
 	}
-	isRestart := r.TakenBy == slots.TakenByRestart
+
 	switch limit := human.Duration(stuckAfter); {
 	case plan.HasFailed(r):
-		p.markFailed()
+		p.classify(MachineFailed, KindFailed)
 		p.Since = r.PhaseSince
 		p.Because(slotFailure(r))
 		return p
@@ -187,7 +186,7 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 		return nil
 	case r.TakenBy == slots.TakenByOperator:
 		p.Because(reason.Overdue, withReasons("it has had a slot for more than "+limit, r.Reason))
-	case isRestart:
+	case r.TakenBy == slots.TakenByRestart:
 		p.Because(reason.Overdue, "its "+cmp.Or(r.Reason, "restart")+" has not ended within "+limit)
 	case r.Phase == slots.Updating && hasAgent:
 		p.Because(reason.Overdue, overdueUpdate(stuckAfter))
@@ -206,7 +205,8 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 
 // waitsWithItsGroup reports whether a FleetLock client with a slot is refused for a reason that stops the others too.
 func waitsWithItsGroup(r *slots.Record, now time.Time) bool {
-	return r.IsStillAsking(now) && (r.Refused.Code == reason.Paused || r.Refused.Code == reason.GroupWindow)
+	stopsAll := r.Refused.Code == reason.Paused || r.Refused.Code == reason.GroupWindow
+	return stopsAll && r.IsStillAsking(now)
 }
 
 func slotFailure(r *slots.Record) (code reason.Code, finding string) {
@@ -227,3 +227,34 @@ func overdueUpdate(limit time.Duration) string {
 
 // isRecovering reports whether a machine that has failed only waits for health.stable_for.
 func isRecovering(m *plan.Machine) bool { return m.Reasons.Has(reason.Stabilizing) }
+
+// diagnoseHealth finds a machine without a slot whose checks have been failing for too long.
+func diagnoseHealth(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
+	limit := later(m.Since, m.UnhealthySince).Add(stuckAfter)
+	switch {
+	case !m.Unhealthy, m.Forgotten: // nobody waits for it
+		return nil
+	case isRecovering(m), !now.After(limit): // it may still recover by itself
+		return nil
+	}
+
+	effect := "any later stage waits until it has recovered and soaked again"
+	if m.Down {
+		effect = unhealthyEffect(m)
+	}
+	p := newProblem(MachineStuck, KindStuck, m.Identity(), unhealthyAdvice(group, m)...)
+	p.Since, p.Step, p.Root = limit, "soak", machineRoot(MachineUnhealthy, m.Identity())
+	p.Because(reason.Unhealthy, "it has been unhealthy for more than "+human.Duration(stuckAfter)+", and "+effect, m.Reasons...)
+	return p
+}
+
+// unhealthyEffect says what a machine that [plan.Machine.IsBroken] means for the others of its group.
+func unhealthyEffect(m *plan.Machine) string {
+	switch {
+	case m.Forgotten:
+		return "no other machine waits for it"
+	case m.Down:
+		return "it counts as down, so other machines may wait for it"
+	}
+	return "it does not count as down, so another machine may go down beside it"
+}

@@ -5,10 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/rollout"
 )
+
+// An update can succeed and still leave work, such as a process that runs old code. This file turns what the agents report of
+// that into a few notes, one for all machines that report the same.
 
 // maxVariants limits the notes of one finding. The targets of a report have the details of all machines.
 const maxVariants = 5
@@ -111,16 +113,4 @@ func (r *Report) Leftovers() (clauses []string) {
 		}
 	}
 	return clauses
-}
-
-// diagnosePreparation finds a machine whose turn has come, and which has been unable to prepare its update for too long.
-func (j *judge) diagnosePreparation(m *Machine) *Problem {
-	limit := m.Preparation.FailingSince.Add(j.stuckAfter)
-	if m.Stage > j.stage || !j.Now.After(limit) {
-		return nil
-	}
-	p := &Problem{Kind: KindStuck, ID: m.ID, Hostname: m.Hostname, Since: limit, Step: "preparing"}
-	p.Because(reason.PrepareFailed, m.Preparation.Error)
-	p.Advice = []Advice{readLog("locksmith-prepare@*")}
-	return p
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// An agent reports its window as closed only once it wants a reboot. To foresee a rollout that has not begun, this file computes
+// the windows from the schedule that each agent publishes.
+
 // firstOpenings returns the first moment from a time on at which both a machine's own schedule and that of its group are
 // open. That is never if there is none. Machines that do not tell their schedule are left out.
 func firstOpenings(g *slots.GroupView, from, never time.Time) machine.Index[time.Time] {

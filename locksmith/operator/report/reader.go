@@ -15,6 +15,8 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
+// This file reads from the store what a report needs: the fleet, the rollout, and the history that tells how long a reboot takes.
+
 // Reader reads the reports of the rollouts below one prefix.
 type Reader struct {
 	client *clientv3.Client

@@ -1,12 +1,6 @@
-// Package report says how far a rollout is, when it will end, and which machines need a person.
-//
-// [Of] decides that, for locksmithctl, the HTTP routes and notifications alike. A report is only for people: no machine acts on it.
 package report
 
 import (
-	"cmp"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +11,8 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// This file has the report of a rollout, as locksmithctl and the console get it. of.go makes it.
 
 // State is how far a rollout is.
 type State string
@@ -34,7 +30,7 @@ const (
 )
 
 // IsOver reports whether no machine will begin to act.
-func (s State) IsOver() bool { return s == Done || s == Canceled || s == Expired }
+func (s State) IsOver() bool { return slices.Contains([]State{Done, Canceled, Expired}, s) }
 
 // IsOutcome reports whether a wait for the rollout ends.
 func (s State) IsOutcome() bool { return s.IsOver() || s == Failed || s == Stuck }
@@ -163,10 +159,14 @@ func (m *Machine) isStandby() bool {
 	return m.State == rollout.Done && m.Reasons.Has(reason.NotLeading)
 }
 
+// hasProblem reports whether a pending machine needs an operator.
+func (m *Machine) hasProblem() bool { return m.Stuck || m.State == rollout.Failed }
+
+// hasNotBegun reports whether the machine has done nothing in its present attempt.
+func (m *Machine) hasNotBegun() bool { return m.State == rollout.Waiting || m.State == rollout.Refused }
+
 // IsActive reports whether the machine is between its drain and the end of its checks.
-func (m *Machine) IsActive() bool {
-	return m.State == rollout.Draining || m.State == rollout.Updating || m.State == rollout.Down || m.State == rollout.Checking
-}
+func (m *Machine) IsActive() bool { return phases[m.State] != "" }
 
 // Step is when a machine has entered a state, or has got stuck.
 type Step struct {
@@ -184,244 +184,4 @@ type Kernel struct {
 type LeftOut struct {
 	Why      string   `json:"why"`
 	Machines []string `json:"machines"`
-}
-
-// Of returns the status of a rollout. usual is how long a machine holds its slot, or 0 if that is unknown.
-func Of(v *rollout.View, fleet *slots.Snapshot, usual time.Duration, now time.Time) *Report {
-	r := &Report{Brief: briefOf(&v.Rollout, now), Now: now.UTC(), Usual: usual, Problems: []Problem{}, Targets: machinesOf(v)}
-	if r.State.IsOver() {
-		r.end()
-	} else {
-		newJudge(r, v, fleet).run()
-	}
-	r.count()
-	if r.State.IsOutcome() {
-		r.Kernels = kernelsOf(r.Targets, v.LeftOut)
-	}
-	r.LeftOut = r.leftOut(v)
-	r.Notes = notesOf(r.Targets)
-	slices.SortStableFunc(r.Targets, func(a, b Machine) int {
-		return cmp.Or(cmp.Compare(a.Stage, b.Stage), r.beginning(&a).Compare(r.beginning(&b)))
-	})
-	return r
-}
-
-// briefOf returns what the record alone tells. It does not see that a rollout has failed or is stuck.
-func briefOf(r *rollout.Rollout, now time.Time) Brief {
-	b := Brief{Rollout: *r, State: Running, Begins: later(r.Started, r.NotBefore)}
-	b.Summary = fmt.Sprintf("%d of %d done or skipped", r.Machines-r.Pending, r.Machines)
-	if why, binds := r.Binds(now); binds {
-		b.Binds = why
-	}
-	if r.AwaitsCancel(now) {
-		b.Summary += "; still paused"
-	}
-	switch {
-	case r.Canceled != nil, r.Restored && r.Pending > 0:
-		b.State = Canceled
-	case r.Pending == 0:
-		b.State = Done
-	case r.Ended(now) != "":
-		b.State = Expired
-	case r.Paused != nil:
-		b.State = Paused
-	case r.IsScheduled(now):
-		b.State = Scheduled
-	}
-	return b
-}
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
-
-// machinesOf returns the machines as their agents have reported them, in the order of the view.
-func machinesOf(v *rollout.View) []Machine {
-	uses := map[string]int{}
-	for i := range v.Targets {
-		uses[strings.ToLower(v.Targets[i].Name())]++
-	}
-	machines := make([]Machine, len(v.Targets))
-	for i := range v.Targets {
-		t, m := &v.Targets[i], &machines[i]
-		*m = Machine{
-			Name: t.Name(), ID: t.ID, Hostname: t.Hostname, Zone: t.Zone, Stage: t.Stage, Attempt: t.Attempt,
-			State: t.Progress.State, Why: t.Progress.Why, Reasons: reasonsOf(&t.Progress), Steps: stepsOf(&t.Progress),
-			Kernel: cmp.Or(t.Progress.Kernel, t.Kernel), KernelBefore: t.Kernel, Update: t.Progress.Update, noticed: t.Progress.Waiting,
-		}
-		if t.Skipped == nil {
-			m.Preparation = t.Progress.Preparation
-		}
-		if uses[strings.ToLower(m.Name)] > 1 {
-			m.Name = t.ID
-		}
-		if m.State == rollout.Down && v.Unit == "" {
-			m.Kernel = ""
-		}
-		if t.Skipped != nil && m.State != rollout.Done {
-			m.State = Skipped
-			m.because(reason.Skipped, Decided("skipped", t.Skipped))
-			m.Steps = append(m.Steps, Step{Skipped, t.Skipped.At})
-		}
-	}
-	return machines
-}
-
-func reasonsOf(p *rollout.Progress) reason.List {
-	switch {
-	case p.Why == "":
-		return nil
-	case p.Reason.Code == "":
-		return reason.FromSentences([]string{p.Why})
-	}
-	return reason.List{p.Reason}
-}
-
-// Decided returns a text such as "cancelled by root@laptop: the wrong group".
-func Decided(what string, d *rollout.Decision) string {
-	if d.By != "" {
-		what += " by " + d.By
-	}
-	return withReasons(what, d.Reason)
-}
-
-func stepsOf(p *rollout.Progress) []Step {
-	steps := []Step{
-		{rollout.Draining, p.Draining}, {rollout.Updating, p.Updating}, {rollout.Down, p.Down}, {rollout.Checking, p.Checking}, {p.State, p.Ended},
-	}
-	return slices.DeleteFunc(steps, func(s Step) bool { return s.At.IsZero() })
-}
-
-// end completes the report of a rollout that is over. What its machines do now has nothing to do with it.
-func (r *Report) end() {
-	if r.AwaitsCancel(r.Now) {
-		r.Problems = append(r.Problems, diagnoseExpiry(r.ID))
-	}
-	r.Ended = r.Started
-	for i := range r.Targets {
-		m := &r.Targets[i]
-		m.Preparation = rollout.Preparation{}
-		for _, s := range m.Steps {
-			r.Ended = later(r.Ended, s.At)
-		}
-		if m.Attempt > 1 && (m.State == rollout.Waiting || m.State == rollout.Refused) {
-			m.State = rollout.Failed
-			m.because(reason.RolloutEnded, "its last attempt has failed, and the rollout ended before the retry")
-		}
-		if m.State == rollout.Failed {
-			r.Problems = append(r.Problems, *failure(m))
-		}
-	}
-	if r.Canceled != nil {
-		r.Ended = r.Canceled.At
-	} else if r.State == Expired {
-		r.Ended = r.Expires
-	}
-}
-
-// count sets the counts and the summary.
-func (r *Report) count() {
-	c := &r.Counts
-	for _, m := range r.Targets {
-		switch {
-		case m.isLeftStopped():
-			c.Done++
-			c.Stopped++
-		case m.isStandby():
-			c.Done++
-			c.Standby++
-		case m.State == rollout.Done:
-			c.Done++
-		case m.State == Skipped:
-			c.Skipped++
-		case m.State == rollout.Failed:
-			c.Failed++
-		case m.Stuck:
-			c.Stuck++
-		case m.IsActive():
-			c.Active++
-		case m.Preparation.Error != "":
-			c.Waiting++
-			c.Unprepared++
-		default:
-			c.Waiting++
-		}
-	}
-	rest := "waiting"
-	if r.State.IsOver() {
-		rest = "not begun"
-	}
-	if r.State.IsOver() && slices.ContainsFunc(r.Targets, func(m Machine) bool { return m.Update.Result == rollout.UpdateNeedsReboot }) {
-		rest = "not finished"
-	}
-	r.Summary = fmt.Sprintf("%d of %d done", c.Done, len(r.Targets))
-	if c.Stopped > 0 {
-		r.Summary += fmt.Sprintf(" (%d left stopped)", c.Stopped)
-	}
-	if c.Standby > 0 {
-		r.Summary += fmt.Sprintf(" (%d on standby)", c.Standby)
-	}
-	for _, part := range []struct {
-		n    int
-		what string
-	}{{c.Skipped, "skipped"}, {c.Failed, "failed"}, {c.Stuck, "stuck"}, {c.Active, "in progress"}, {c.Waiting, rest}} {
-		if part.n > 0 {
-			r.Summary += fmt.Sprintf(", %d %s", part.n, part.what)
-		}
-	}
-	if c.Unprepared > 0 {
-		r.Summary += fmt.Sprintf(" (%d cannot prepare)", c.Unprepared)
-	}
-}
-
-// beginning returns when a machine has begun or will begin, for sorting. Those that will not come last.
-func (r *Report) beginning(m *Machine) time.Time {
-	switch {
-	case len(m.Steps) > 0 && m.Steps[0].Step != stuckStep:
-		return m.Steps[0].At
-	case !m.Expected.IsZero():
-		return m.Expected
-	}
-	return r.Expires
-}
-
-func kernelsOf(machines []Machine, leftOut []rollout.Target) (kernels []Kernel) {
-	names := map[string][]string{}
-	for _, m := range machines {
-		names[m.Kernel] = append(names[m.Kernel], m.Name)
-	}
-	for _, t := range leftOut {
-		names[t.Kernel] = append(names[t.Kernel], t.Name())
-	}
-	for _, kernel := range slices.Sorted(maps.Keys(names)) {
-		kernels = append(kernels, Kernel{kernel, names[kernel]})
-	}
-	slices.SortStableFunc(kernels, func(a, b Kernel) int { return cmp.Compare(len(b.Machines), len(a.Machines)) })
-	return kernels
-}
-
-func (r *Report) leftOut(v *rollout.View) (all []LeftOut) {
-	names := map[string][]string{}
-	for _, t := range v.LeftOut {
-		names[t.LeftOut] = append(names[t.LeftOut], t.Name())
-	}
-	for _, m := range r.Targets {
-		missed := v.Action()
-		if m.Update.Result == rollout.UpdateNeedsReboot {
-			missed = "reboot"
-		}
-		tooLate := "the rollout ended before its " + missed + ": " + v.Ended(r.Now)
-		if m.State == Skipped || m.isLeftStopped() || m.isStandby() {
-			names[m.Why] = append(names[m.Why], m.Name)
-		} else if r.State.IsOver() && (m.State == rollout.Waiting || m.State == rollout.Refused) {
-			names[tooLate] = append(names[tooLate], m.Name)
-		}
-	}
-	for _, why := range slices.Sorted(maps.Keys(names)) {
-		all = append(all, LeftOut{why, names[why]})
-	}
-	return all
 }

@@ -263,6 +263,29 @@ func TestProblemsOfMachines(t *testing.T) {
 	})
 }
 
+// TestOnlyWhatIsInTheWayIsBlamed has failed and missing machines that the rules let the rollout pass.
+func TestOnlyWhatIsInTheWayIsBlamed(t *testing.T) {
+	run(t, map[string]func(*fleet){
+		"a failed slot of another group, below the cluster's limit": func(f *fleet) {
+			f.put("/slots/cluster/policy", slots.Policy{Max: new(5)})
+			f.slot("db", "db-1", slots.Verifying, "no disk")
+			f.start(rollout.Request{})
+			testenv.Must(f, f.group.Pause(f.Context(), slots.Pause{By: "root", Reason: "a holiday", Since: f.now}))
+			f.want(f.after(0), report.Stuck, "paused by root")
+		},
+		"a skip is enough while the limit leaves room": func(f *fleet) {
+			f.policy(slots.Policy{Max: new(2)})
+			f.start(rollout.Request{})
+			f.lose("a")
+			r := f.after(0)
+			f.want(r, report.Running, "a missing|skip")
+			if advice := r.Problems[0].Advice; len(advice) != 1 {
+				f.Errorf("the advice is %v, want only the skip", advice)
+			}
+		},
+	})
+}
+
 func TestProblemsOfTheGroup(t *testing.T) {
 	run(t, map[string]func(*fleet){
 		"paused": func(f *fleet) {

@@ -7,6 +7,8 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
+// This file has the loop of 'locksmithctl rollout wait'.
+
 const (
 	minRest, maxRest = 500 * time.Millisecond, 10 * time.Second
 	restFactor       = 10

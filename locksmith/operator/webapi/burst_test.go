@@ -48,7 +48,7 @@ func TestWatchOfManyChanges(t *testing.T) {
 		defer cancel()
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, base+"watch", nil))
-		if want := `{"group":"default","policy":{"count_missing":true},"standing":{},"cluster":{"policy":{},"standing":{}},"machines":[],"revision":1}` + "\n"; w.Body.String() != want {
+		if want := `{"group":"default","policy":{"count_missing":true},"standing":{},"cluster":{"policy":{},"standing":{}},"machines":[],"revision":1,"limit":{"group":"default","max":1,"taken":0}}` + "\n"; w.Body.String() != want {
 			t.Errorf("sent %s, want %s", w.Body, want)
 		}
 		if store.reads != 20 {

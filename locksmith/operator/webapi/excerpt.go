@@ -52,8 +52,9 @@ type groupUsage struct {
 }
 
 func usageOf(fleet *slots.Snapshot) (all []groupUsage) {
+	limits := fleet.Limits(fleet.Down())
 	for _, name := range slices.Sorted(maps.Keys(fleet.Groups)) {
-		all = append(all, groupUsage{name, len(fleet.Groups[name].Holders)})
+		all = append(all, groupUsage{name, limits.Of(name).Taken})
 	}
 	return all
 }

@@ -103,6 +103,17 @@ const isAbsent = ({standing}) => standing === "missing" || standing === "silent"
 const hasReason = ({reasons: all = []}, wanted) => all.some(({code}) => code === wanted);
 const awaitsRollout = (m) => m.standing === "kept" && hasReason(m, "awaits-rollout");
 
+// limitText names the limit that leaves the group the fewest slots, and says what fills it besides the group's own holders.
+function limitText(plan) {
+  // A member of the last release sends no such limit.
+  const {group: owner, max, taken, without_slot: withoutSlot} = plan.limit ?? {group: plan.group, max: limitOf(plan)};
+  const isOwn = owner === plan.group;
+  const scope = isOwn ? "" : owner ? ` in the group ${label(owner)}` : " in the whole cluster";
+  const used = isOwn || taken === 0 ? "" : `, and ${taken} ${taken === 1 ? "is" : "are"}`;
+  const others = withoutSlot > 0 ? `${many(withoutSlot, "machine counts", "machines count")} as down without a slot. ` : "";
+  return ` At most ${many(max, "machine")} may be down at once${scope}${used}. ${others}`;
+}
+
 function summary(plan) {
   const {machines: all, counts: {next = 0, waits = 0, missing = 0}} = plan;
   const of = (standing) => all.filter((m) => m.standing === standing);
@@ -112,7 +123,7 @@ function summary(plan) {
   const now = down.length === 0 ? "No machine has a slot. " : `${down.map(nameOf).join(", ")} ${down.length === 1 ? "has" : "have"} a slot. `;
   const later = waiting.length === 0 ? `None waits${plan.awaiting_rollout > 0 ? " for one" : ""}.` : `${many(next + waits, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
   return el("div", {class: "summary"},
-    el("p", {}, now, later, ` At most ${many(limitOf(plan), "machine")} may be down at once. `, stopOf(plan)),
+    el("p", {}, now, later, limitText(plan), stopOf(plan)),
     paused("The whole cluster is", plan.cluster?.standing?.pause), paused("Reboots are", plan.standing?.pause),
     plan.rollouts?.filter(awaitsCancel).map(({id, action}) => el("p", {},
       el("a", {href: link("rollouts", fromText(plan.group), {id})}, `${action === "update" ? "Update" : "Rollout"} ${id}`),

@@ -1,0 +1,108 @@
+package plan
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/machine"
+	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// This file has one line of a plan: all that is known about a machine. build.go fills it in, and reasons.go says why it waits.
+
+// Progress is how far a machine is in its reboot.
+type Progress string
+
+// The values of [Progress].
+const (
+	Holds   Progress = "holds"   // has a slot
+	Next    Progress = "next"    // may get a slot now
+	Waits   Progress = "waits"   // is in the queue
+	Kept    Progress = "kept"    // needs a reboot or an update, but its window or a blocker keeps it from the queue
+	Settled Progress = "settled" // needs no reboot
+	Silent  Progress = "silent"  // is listed, and its agent does not respond; that may be due to the store
+	Missing Progress = "missing" // is listed, and its agent does not respond although the store does
+	Absent  Progress = "absent"  // is known only from the history
+)
+
+// Machine is one machine of a plan.
+type Machine struct {
+	ID       string           `json:"id"`
+	Hostname string           `json:"hostname,omitempty"`
+	Zone     string           `json:"zone,omitempty"`
+	Stage    int              `json:"stage"`
+	Priority int              `json:"priority"`
+	Standing Progress         `json:"standing"`
+	Phase    slots.Phase      `json:"phase,omitempty"` // of a machine that holds a slot or waits
+	State    slots.AgentState `json:"state,omitempty"` // of its agent, "" if the agent is not alive
+	Since    time.Time        `json:"since,omitzero"`  // of the phase, or else of the state
+	Wanted   string           `json:"wanted,omitempty"`
+	Why      []string         `json:"why,omitempty"`     // why it does not continue, for operators
+	Reasons  reason.List      `json:"reasons,omitempty"` // likewise, for programs
+	Opens    time.Time        `json:"opens,omitzero"`    // when its window opens, if it waits for that
+	Holder   *slots.Record    `json:"record,omitempty"`  // of a machine that holds a slot; that of a restart is of another group
+
+	Hold *slots.MachineHold `json:"hold,omitempty"` // of a machine that is on hold
+
+	Down         bool      `json:"down,omitempty"`      // the limits count it
+	Failed       bool      `json:"failed,omitempty"`    // it is not healthy after its reboot, although it has no slot
+	Undecided    bool      `json:"undecided,omitempty"` // its agent does not know whether it needs a reboot
+	LastSeen     time.Time `json:"last_seen,omitzero"`  // of a missing machine
+	Rebooted     time.Time `json:"rebooted,omitzero"`   // when it was first seen after its last reboot
+	Kernel       string    `json:"kernel,omitempty"`
+	OS           string    `json:"os,omitempty"`
+	KernelBefore string    `json:"kernel_before,omitempty"` // before the last reboot
+	OSBefore     string    `json:"os_before,omitempty"`
+
+	WantedSince time.Time `json:"wanted_since,omitzero"` // since when its own triggers have been asking, if it is not in the queue
+	Updated     time.Time `json:"updated,omitzero"`      // when its last update ended
+
+	Unhealthy      bool      `json:"unhealthy,omitempty"`      // its checks fail while it has no slot, so later stages wait
+	UnhealthySince time.Time `json:"unhealthy_since,omitzero"` // or earlier
+	Forgotten      bool      `json:"forgotten,omitempty"`      // nobody waits for it until it has recovered
+
+	Member      string `json:"-"` // of the store, which a silent or missing machine has run
+	HasNamesake bool   `json:"-"` // it is silent or missing, and an agent with another machine id has its host name
+
+	// Forget is the command that takes a silent or missing machine off the list.
+	Forget string `json:"forget_command,omitempty"`
+}
+
+// IsAbsent reports whether the machine is silent or missing.
+func (m *Machine) IsAbsent() bool { return m.Standing == Silent || m.Standing == Missing }
+
+// IsBroken reports whether the machine has an agent and no slot, and is not healthy.
+func (m *Machine) IsBroken() bool {
+	if m.Holder != nil || m.IsAbsent() {
+		return false
+	}
+	return m.Unhealthy || m.Failed
+}
+
+// IsDownForHealth reports whether the machine is broken, and the limits count it for that.
+func (m *Machine) IsDownForHealth() bool { return m.IsBroken() && m.Down }
+
+// IsGuestOf reports whether the machine only restarts a unit or is locked with a slot of this group. The plan of its own group has it too.
+func (m *Machine) IsGuestOf(group string) bool {
+	if m.Holder == nil || m.Holder.IsOfGroup(group) {
+		return false
+	}
+	return m.Holder.Home != "" || m.Holder.IsDefaultLock()
+}
+
+// ForgetCommand returns the command after which nobody in its group waits for the machine.
+func (m *Machine) ForgetCommand(group string) string {
+	if m.Forget != "" {
+		return m.Forget
+	}
+	return slots.ForgetCommand(group, m.Name())
+}
+
+// Name returns the host name or, without one, the id.
+func (m *Machine) Name() string { return cmp.Or(m.Hostname, m.ID) }
+
+// Identity returns the machine under its present name.
+func (m *Machine) Identity() machine.Identity {
+	return machine.Identity{ID: m.ID, Hostname: m.Hostname}
+}
