@@ -3,7 +3,6 @@
 package packages
 
 import (
-	"cmp"
 	"os"
 	"path/filepath"
 	"strings"
@@ -62,75 +61,6 @@ func TestUpgradeKeepsABackupWithAMisspelledSetting(t *testing.T) {
 	out := harness.RunInRoot(t, "env", "BACKUP_KEPP=90d", "unshare", "--mount", "sh", "-ec", run, fakes, "")
 	if strings.Contains(out, "try-restart") || !strings.Contains(out, "BACKUP_KEPP is not a setting") {
 		t.Errorf("beside a backup with a mistake in a drop-in, the script prints %q", out)
-	}
-}
-
-// TestPreinstRefusesOnlyOldHolders runs the script beside the files of a holder, with a fake systemctl and a fake sleep.
-func TestPreinstRefusesOnlyOldHolders(t *testing.T) {
-	testenv.NeedRoot(t)
-	testenv.NeedProgram(t, "unshare")
-	const (
-		leader = "lock-leader@app.service"
-		timer  = "lock-timer@app.service"
-
-		// The state of a unit is in the files /run/UNIT.pid and /run/UNIT.active.
-		leaderRuns = "echo 7 >/run/" + leader + ".pid; : >/run/" + leader + ".active; "
-		timerWaits = "echo 7 >/run/" + timer + ".pid; "
-		systemctl  = `[ ! -e /run/no-bus ] || exit 1
-			for unit; do :; done # the last argument
-			case $1 in
-			is-active) test -e "/run/$unit.active" ;;
-			show) cat "/run/$unit.pid" 2>/dev/null || echo 0 ;;
-			esac`
-
-		run = `mount -t tmpfs tmpfs /run; mkdir -p /run/systemd/system /run/lock-leader/app
-			script=$PWD/deploy/packages/locksmith.preinst; cd /run/lock-leader/app; eval "$1"
-			PATH=$0:$PATH /bin/sh "$script" $2 2>&1 || echo "exit $?"`
-	)
-
-	for name, c := range map[string]struct {
-		setup     string // runs in the directory of the holder
-		meanwhile string // runs while the script sleeps
-		args      string // "": those of an upgrade by dpkg
-		refused   string
-	}{
-		"no holder":               {},
-		"a current leader":        {setup: leaderRuns + "echo parts take-over >lock-leader"},
-		"a current timer":         {setup: timerWaits + "echo parts take-over >lock-timer; echo each start waits >serving"},
-		"a file being written":    {setup: timerWaits + ": >serving", meanwhile: "echo each start waits >serving"},
-		"a holder that ends":      {setup: timerWaits + ": >serving", meanwhile: "rm serving"},
-		"a holder that restarts":  {setup: timerWaits + ": >serving", meanwhile: "echo 8 >/run/" + timer + ".pid"},
-		"stale files":             {setup: ": >lock-leader; echo parts >lock-timer; : >serving"},
-		"a stale mark at a start": {setup: leaderRuns + ": >lock-leader; rm /run/*.active"},
-		"a systemctl that fails":  {setup: timerWaits + ": >serving; : >/run/no-bus"},
-		"another root":            {setup: leaderRuns + ": >lock-leader; export DPKG_ROOT=/mnt"},
-		"an aborted upgrade":      {setup: leaderRuns + ": >lock-leader", args: "abort-upgrade 2.0"},
-
-		"a leader with an empty mark": {setup: leaderRuns + ": >lock-leader", refused: leader},
-		"a leader without take-over":  {setup: leaderRuns + "echo parts >lock-leader", refused: leader},
-		"a timer with an empty mark":  {setup: timerWaits + ": >lock-timer", refused: timer},
-		"an empty file serving":       {setup: timerWaits + ": >serving", refused: timer},
-		"an upgrade by rpm":           {setup: leaderRuns + ": >lock-leader", args: "2", refused: leader},
-	} {
-		t.Run(name, func(t *testing.T) {
-			fakes := t.TempDir()
-			for program, script := range map[string]string{"systemctl": systemctl, "sleep": c.meanwhile} {
-				testenv.Must(t, os.WriteFile(filepath.Join(fakes, program), []byte("#!/bin/sh\n"+script+"\n"), 0o755))
-			}
-
-			out := harness.RunInRoot(t, "unshare", "--mount", "sh", "-ec", run, fakes, c.setup, cmp.Or(c.args, "upgrade 1.0 2.0"))
-			if c.refused == "" {
-				if out != "" {
-					t.Errorf("the script prints %q", out)
-				}
-				return
-			}
-			for _, want := range []string{c.refused, "Upgrade to 05156552 first", "exit 1"} {
-				if !strings.Contains(out, want) {
-					t.Errorf("the script prints %q, want %q in it", out, want)
-				}
-			}
-		})
 	}
 }
 

@@ -4,5 +4,5 @@ package standby
 const LeaderFile = "lock-leader"
 
 // Mark is the content of LeaderFile and JobFile. An upgrade of the package leaves holders running, so its words say what the
-// holder can do. They must stay: deploy/packages/locksmith.preinst refuses an upgrade beside a holder that lacks them.
+// holder can do. They must stay: the package of release e50cfaa0 refuses a rollback beside a holder that lacks them.
 const Mark = "parts take-over\n"
