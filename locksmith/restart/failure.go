@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/systemd"
@@ -51,8 +52,26 @@ func digestOf(check []string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", check)))
 }
 
-func (c *Config) failurePath() string {
-	return filepath.Join(c.LockDir, "restart-"+url.QueryEscape(c.Group.Name())+".failed")
+// path returns the path of a file of the group in the lock directory.
+func (c *Config) path(extension string) string {
+	return filepath.Join(c.LockDir, "restart-"+url.QueryEscape(c.Group.Name())+extension)
+}
+
+func (c *Config) failurePath() string { return c.path(".failed") }
+
+// LastKept returns a time that changes whenever a restart on this machine ends without releasing its slot. That slot is in
+// the group of its unit, which the agent does not poll. So the agent learns from the files in the lock directory when to look.
+func LastKept(h Host) (last time.Time) {
+	files, _ := os.ReadDir(h.LockDir()) // without the directory, no restart has run
+	for _, file := range files {
+		if !strings.HasPrefix(file.Name(), "restart-") {
+			continue
+		}
+		if info, err := file.Info(); err == nil && info.ModTime().After(last) {
+			last = info.ModTime()
+		}
+	}
+	return last
 }
 
 // readFailure returns fs.ErrNotExist unless the last restart with this slot has saved its failure.

@@ -23,6 +23,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"syscall"
 	"time"
@@ -146,6 +147,7 @@ func (e *noSlotError) Error() string   { return e.text }
 func (e *noSlotError) Unwrap() []error { return []error{ErrNoSlot, e.cause} }
 
 func (c *Config) kept(because error) error {
+	_ = os.Chtimes(c.path(".lock"), time.Time{}, time.Now()) // for LastKept; it only makes the agent look at the slot
 	return fmt.Errorf("%w; %s %w%s", because, c.Name(), ErrKept, c.inGroup())
 }
 

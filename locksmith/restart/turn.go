@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -54,7 +52,7 @@ func (c *Config) tryLockMachine() (*os.File, error) {
 		return nil, err
 	}
 	// Programs that the restart runs do not inherit the lock: Go opens files with O_CLOEXEC.
-	file, err := os.OpenFile(filepath.Join(c.LockDir, "restart-"+url.QueryEscape(c.Group.Name())+".lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	file, err := os.OpenFile(c.path(".lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}

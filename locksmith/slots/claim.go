@@ -8,12 +8,13 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
-	"github.com/coordd/coordd/locksmith/internal/store/changes"
+	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 )
 
 const (
@@ -71,7 +72,8 @@ func (s *Scope) MemberClaims(ctx context.Context) (claims []MemberClaim, areRequ
 
 // ClaimCache is for a program that reads the claims of one fleet at intervals. The zero value is empty. Only one goroutine may use it.
 type ClaimCache struct {
-	keys        *changes.Tracker // nil: the cache is empty
+	continuity  continuity.Tracker
+	stamp       continuity.Stamp // of the keys; unknown: the cache is empty
 	claims      []MemberClaim
 	areRequired bool
 }
@@ -79,28 +81,35 @@ type ClaimCache struct {
 // Read is [Scope.MemberClaims]. It asks the store each time, but fetches the claims only if they have changed.
 func (c *ClaimCache) Read(ctx context.Context, s *Scope) (claims []MemberClaim, areRequired bool, err error) {
 	if err := c.refresh(s.begin(ctx, "read the claims of members")); err != nil {
-		c.keys = nil
+		c.stamp = continuity.Stamp{}
 		return nil, false, err
 	}
 	return slices.Clone(c.claims), c.areRequired, nil
 }
 
 func (c *ClaimCache) refresh(t *operation) error {
-	if c.keys != nil {
-		resp, err := t.fetch(c.keys.Reads()...)
-		if err != nil || !c.keys.Update(resp.Header, resp.Responses) {
+	fetch := func(reads []clientv3.Op) (*clientv3.TxnResponse, error) {
+		sent := time.Now()
+		resp, err := t.fetch(reads...)
+		c.continuity.Observe(sent, resp, err)
+		return resp, err
+	}
+
+	reads := []clientv3.Op{t.getClaims(), clientv3.OpGet(t.prefix + claimsRequired)}
+	if c.stamp.IsKnown() {
+		resp, err := fetch(continuity.StampReads(reads...))
+		if err != nil || c.continuity.Stamp(resp.Responses).Matches(c.stamp) {
 			return err
 		}
 	}
-	reads := []clientv3.Op{t.getClaims(), clientv3.OpGet(t.prefix + claimsRequired)}
-	resp, err := t.fetch(reads...)
+
+	resp, err := fetch(reads)
 	if err != nil {
 		return err
 	}
 	seen := newSnapshot(resp.Header.Revision)
 	seen.add(t.prefix, resp.Responses[0].GetResponseRange())
-	c.keys, c.claims, c.areRequired = changes.Track(reads...), seen.claims, resp.Responses[1].GetResponseRange().GetCount() > 0
-	c.keys.Update(resp.Header, resp.Responses)
+	c.stamp, c.claims, c.areRequired = c.continuity.Stamp(resp.Responses), seen.claims, resp.Responses[1].GetResponseRange().GetCount() > 0
 	return nil
 }
 

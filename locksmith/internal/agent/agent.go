@@ -66,12 +66,14 @@ type Agent struct {
 	participant participant.Participant
 	updater     *updater.Updater
 	bootCheck   bootcheck.Daemons
-	terms       admission.Cache
 	pipeline    pipeline.Pipeline
 	notice      shutdown.Notice
 	canary      canary.Watch
 	presence    presence.Presence
-	poller      *poller // nil: the agent has not polled in this group
+	poller      poller
+
+	terms    admission.Terms // that a request for a reboot is checked against
+	hasTerms bool            // false: the next check reads them
 
 	state     State
 	since     time.Time   // when the state was entered
@@ -99,13 +101,8 @@ func New(c Config) *Agent {
 	a.notice = shutdown.Notice{Setup: s, Journal: j}
 	a.canary = canary.Watch{Setup: s, Journal: j}
 	a.bootCheck = bootcheck.Daemons{Setup: s, Journal: j, Slot: a.slot}
-	a.participant = participant.Participant{
-		Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1),
-		OnChange: a.terms.Expire, OnRetry: a.endBackOff,
-	}
+	a.participant = participant.Participant{Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1)}
 	a.updater = updater.New(s, j, &a.participant, &a.canary)
-	a.participant.OnUpdateRetry = a.updater.NoteRetry
-	a.canary.CheckUpdate = a.updater.CheckServices
 	a.presence = presence.Presence{Setup: s, ChecksGroupName: c.ChecksGroupName}
 	a.presence.Join(a.foreignInQueue)
 	return a
@@ -118,50 +115,71 @@ func (a *Agent) State() State { return a.state.published() }
 // unless a slot becomes free or a trigger signals a change; 0 is no sleep. After an error
 // the state is unchanged, and the step can be retried.
 func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, err error) {
-	defer func() {
-		if err == nil {
-			a.stepError = ""
-		} else if ctx.Err() == nil {
-			a.stepError = err.Error()
-		}
-		a.reportToCommand()
-	}()
+	// Read: a machine that only waits looks for changes on the machine and in the store.
 	if a.state.isWithoutSlot() {
 		a.bootCheck.Refresh(ctx, now, !a.journal.IsUnhealthy() && a.foreign == "")
-		a.poll(ctx, now)
+		if a.Group != nil {
+			a.watchSchedule(ctx, now)
+			a.poll(ctx, now)
+		}
 	}
-	if a.state != Starting && !a.state.isGoingDown() {
-		a.participant.Step(ctx, a.progress(), now)
-	}
+
+	// Let rollouts and the preparation of an update advance.
+	a.followRollouts(ctx, now)
 	if a.state.mayPrepare() {
 		a.updater.Prepare(ctx, now)
 	}
+
+	// Run the step of the state.
 	clock := setup.ClockFrom(now)
-	defer func() {
-		if a.state != Starting {
-			a.participant.Track(ctx, a.progress(), clock())
-		}
-	}()
-	switch {
-	case a.state == Starting:
+	idle, err = a.act(ctx, now)
+
+	// Tell the rollouts, the status and a waiting command what has come of it.
+	if a.state != Starting {
+		a.participant.Track(ctx, a.progress(), clock())
+	}
+	if err == nil {
+		a.stepError = ""
+	} else if ctx.Err() == nil {
+		a.stepError = err.Error()
+	}
+	a.reportToCommand()
+	return idle, err
+}
+
+// followRollouts reads the machine's rollouts if that is due, passes on the news, and lets them advance.
+func (a *Agent) followRollouts(ctx context.Context, now time.Time) {
+	isRunning := a.state != Starting && !a.state.isGoingDown()
+	if !isRunning || !a.participant.Follows() {
+		return
+	}
+
+	news := a.participant.Refresh(ctx, now)
+	if news.HasChanged {
+		a.hasTerms = false
+	}
+	if news.IsRetried && a.state.isOneOf(GivingUp, BackingOff) {
+		a.aborted.retryAt = now // the operator does not want to wait for the back-off
+	}
+	if news.IsUpdateRetried {
+		a.updater.NoteRetry()
+	}
+	a.participant.Step(ctx, a.progress(), now)
+}
+
+// act runs the step of the current state, unless something else changes the state first.
+func (a *Agent) act(ctx context.Context, now time.Time) (idle time.Duration, err error) {
+	if a.state == Starting {
 		if err = a.start(ctx, now); err == nil {
 			a.journal.RemoveLastReboot()
 		}
 		return 0, err
-	case a.state.isWithoutSlot():
-		if moved, err := a.reconcile(ctx, now); moved || err != nil {
+	}
+
+	if a.state.isWithoutSlot() {
+		if moved, err := a.lookAfterMachine(ctx, now); moved || err != nil {
 			return 0, err
 		}
-		a.participant.Recheck(ctx, now)
-		a.canary.Step(ctx, now)
-		if a.updater.IsUnverified() {
-			return 0, a.verifyUnlockedUpdate(ctx, now)
-		}
-		if err := a.updater.ReviewSoak(ctx, now); err != nil {
-			return 0, err
-		}
-		a.updater.RetireDaemons(ctx, now)
-		a.updater.FinishIfUpToDate(ctx, now)
 	}
 	if call := a.Calls.Pending(); call != nil {
 		if isAccepted, err := a.answerCall(ctx, call, now); isAccepted || err != nil {
@@ -169,6 +187,32 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 		}
 	}
 	return a.stepOfState(ctx, now)
+}
+
+// lookAfterMachine has the duties of an agent whose machine is in service. moved is true if the state has changed.
+func (a *Agent) lookAfterMachine(ctx context.Context, now time.Time) (moved bool, err error) {
+	if moved, err := a.reconcile(ctx, now); moved || err != nil {
+		return moved, err
+	}
+
+	// Check the units of failed restarts, and the machine if others rely on its health.
+	a.participant.Recheck(ctx, now)
+	isOnTrial := a.updater.IsOnTrial(now)
+	a.canary.ForgetUnlessNeeded(isOnTrial)
+	if a.Group != nil && a.canary.IsDue(now, isOnTrial) {
+		a.watchHealth(ctx, now)
+	}
+
+	// Follow up on the last update, and finish the next one if it has nothing to install.
+	if a.updater.IsUnverified() {
+		return true, a.verifyUnlockedUpdate(ctx, now)
+	}
+	if err := a.updater.ReviewSoak(ctx, now); err != nil {
+		return false, err
+	}
+	a.updater.RetireDaemons(ctx, now)
+	a.updater.FinishIfUpToDate(ctx, now)
+	return false, nil
 }
 
 // stepOfState runs the step of each state after Starting.
@@ -301,10 +345,28 @@ func (a *Agent) current() *pipeline.Pipeline {
 func (a *Agent) withChecks(now time.Time) *pipeline.Pipeline {
 	p := a.current()
 	p.Admission.Examine = func(ctx context.Context) health.Verdict {
-		a.canary.Check(ctx, now)
+		a.watchHealth(ctx, now)
 		return a.canary.Verdict()
 	}
 	return p
+}
+
+// runChecks runs the health checks of the settings, and then those of the last update.
+func (a *Agent) runChecks(ctx context.Context, now time.Time) (instances string, failed error) {
+	instances, failed = a.CheckHealth(ctx)
+	if failed == nil {
+		failed = a.updater.CheckServices(ctx, now)
+	}
+	a.canary.Count(now, failed)
+	return instances, failed
+}
+
+// watchHealth is runChecks that also records the result for the machines that rely on this one.
+func (a *Agent) watchHealth(ctx context.Context, now time.Time) {
+	instances, failed := a.runChecks(ctx, now)
+	if ctx.Err() == nil {
+		a.canary.Record(now, a.updater.IsOnTrial(now), instances, failed)
+	}
 }
 
 // slot returns the machine's slot, or nil.

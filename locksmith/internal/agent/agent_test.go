@@ -22,6 +22,7 @@ import (
 	"github.com/coordd/coordd/e2e/cluster"
 	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/internal/agent/participant"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/host/statedir"
@@ -215,7 +216,11 @@ func (w *world) restart() {
 		Health: w.health, Blockers: config.Blockers{Users: w.users}, Poll: time.Second, Reboot: config.Reboot{BackOff: time.Minute, Reason: w.reason},
 		Rollouts: w.allowed, Hooks: w.hooks,
 	}
-	w.agent = New(Config{Units: w.units, Metrics: NewMetrics(prometheus.NewRegistry(), schedule), Setup: setup.Setup{
+	var units participant.Units
+	if w.units != nil {
+		units = w.units
+	}
+	w.agent = New(Config{Units: units, Metrics: NewMetrics(prometheus.NewRegistry(), schedule), Setup: setup.Setup{
 		Settings: settings, Group: w.group, Machine: w.machine, Schedule: schedule, Rollouts: w.rollouts, Candidates: w.candidates,
 		Self: slots.Request{ID: cmp.Or(w.id, "m1"), Stage: w.stage, Hostname: cmp.Or(w.hostname, "one"), Zone: "rack-1"},
 		Log:  slog.New(slog.DiscardHandler), StateDir: statedir.Dir(w.state),

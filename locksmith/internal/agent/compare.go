@@ -12,11 +12,9 @@ import (
 
 // comparison is what the agent found when it last compared the machine with the store.
 type comparison struct {
-	compared time.Time
-	foreign  string // who else has a slot with the machine's id
-
-	hasNoSlot     bool      // in any group
-	sameSlotUntil time.Time // a poll vouches for that until then
+	compared  time.Time
+	foreign   string // who else has a slot with the machine's id
+	hasNoSlot bool   // in any group; a poll notices when that may have changed
 }
 
 // expireComparison makes the next step compare.
@@ -138,9 +136,14 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 	a.compared = now
 	a.notice.EndPlaceholder(ctx, now) // of an earlier agent
 	a.notice.CheckScheduledShutdown(ctx)
-	if a.Group == nil || a.hasNoSlot && now.Before(a.sameSlotUntil) && !a.journal.IsDrained() {
+	if a.Group == nil {
 		return false, nil
 	}
+	stillHasNoSlot := a.hasNoSlot && a.poller.last.slot.IsKnown()
+	if stillHasNoSlot && !a.journal.IsDrained() {
+		return false, nil
+	}
+
 	slot, do, why, err := a.find(ctx)
 	if err != nil {
 		a.Log.Warn("cannot compare the machine with the store", "error", err)

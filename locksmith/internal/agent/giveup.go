@@ -283,13 +283,6 @@ func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
 	return a.InStore(ctx, func(ctx context.Context) error { return a.pipeline.Release(ctx, now) })
 }
 
-// endBackOff allows the next attempt at once.
-func (a *Agent) endBackOff(now time.Time) {
-	if a.state == GivingUp || a.state == BackingOff {
-		a.aborted.retryAt = now
-	}
-}
-
 // backOff is the step of BackingOff. It asks the triggers, because later stages wait for a machine that wants a reboot.
 func (a *Agent) backOff(ctx context.Context, now time.Time) (time.Duration, error) {
 	if !now.Before(a.aborted.retryAt) {

@@ -10,6 +10,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/manual"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
+	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -126,7 +127,7 @@ func (a *Agent) beginManual(call *manual.Call, slot *slots.Slot, now time.Time) 
 	a.Log.Info("a command asks for the reboot", "reason", call.Reason)
 	a.requests.SetManual(call.Reason, now)
 	a.participant.ForgetRequests()
-	a.terms.Expire()
+	a.terms, a.hasTerms = admission.Terms{}, false // other rules apply
 	a.foreign = ""
 	a.expireComparison()
 	a.journal.Cancelled = journal.Cancellation{} // the operator has asked since

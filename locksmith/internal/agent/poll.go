@@ -10,7 +10,6 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/reason"
-	"github.com/coordd/coordd/locksmith/internal/store/changes"
 	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 	"github.com/coordd/coordd/locksmith/internal/store/mirror"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -18,68 +17,88 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// Several parts of an agent read the store at intervals, and nearly always find what they know. So a machine without a slot first
-// asks in one small request whether any of their keys have changed. A part whose keys have not skips its next read.
-// If the request fails, no part skips anything. Grants and brakes always read the store.
+// A fleet has thousands of agents, and nearly all of them only wait. So an agent without a slot polls the store with one
+// small transaction, and hands the result to its parts. A poll only tells the machine when to look closer: grants and
+// brakes always read the store themselves.
 
 const (
-	quickPoll = 20 * time.Second // for what operators change
-	fullPoll  = time.Minute      // for all keys
+	quickPoll = 20 * time.Second // the longest time between two polls, except for a machine that is far from its turn
+	fullPoll  = time.Minute      // between two polls that include the machine's status and deferred news of rollouts
 )
 
-// subject is what one part of the agent reads.
-type subject struct {
-	keys    *changes.Tracker
-	isQuick func() bool                // otherwise only full polls ask
-	expire  func()                     // the part must read
-	confirm func(now, until time.Time) // it need not read before the next poll
+// view is what a poll has found. After a failed poll it is the zero value, and the parts fall back on their own reads.
+//
+// It has stamps instead of the values of keys, because a schedule or a list of rollouts can be large and seldom changes.
+type view struct {
+	slot     continuity.Stamp // of the machine's slot in its group
+	terms    continuity.Stamp // of the group's policy and schedule
+	rollouts continuity.Stamp // of the group's rollouts; unknown if the user may not read them
+	status   continuity.Stamp // of the machine's status and its entry in the list; known only after a full poll
 }
 
-// poller has the state of the polls in one group.
+// poller is the state of the polls in one group.
 type poller struct {
-	client            *clientv3.Client
-	continuity        *continuity.Tracker // an idle agent makes few other requests
-	schedule          *mirror.Mirror      // runs while the schedule of the group keeps the machine waiting
-	subjects          []subject
-	ofSlots           int // so many subjects come first, and have only keys below the prefix of the slots
-	polled, polledAll time.Time
-	interval          time.Duration // after polled
+	polledAt, fullAt time.Time
+	interval         time.Duration // from polledAt to the next poll
+	isRestricted     bool          // the user may read only the keys of slots, and no rollouts
+
+	last        view
+	terms       *slots.Terms   // as of last.terms; nil: unknown
+	keptRestart time.Time      // see [participant.Participant.LastKeptRestart]
+	schedule    *mirror.Mirror // nil unless the schedule of the group keeps the machine waiting
 }
 
-func (a *Agent) newPoller() *poller {
-	reads := a.Group.ReadsOf(a.Self.ID, a.Self.Hostname)
-	always, never := func() bool { return true }, func() bool { return false }
-	p := &poller{client: reads.Client, continuity: a.Group.Continuity(), subjects: []subject{
-		{changes.Track(reads.Slot...), always, a.expireComparison, func(_, until time.Time) { a.sameSlotUntil = until }},
-		{changes.Track(reads.Terms...), always, a.expireTerms, func(_, until time.Time) { a.canary.Confirm(until) }},
-		{changes.Track(reads.Status...), never, a.presence.Expire, func(now, _ time.Time) { a.presence.Confirm(now) }},
-	}}
-	p.schedule = mirror.New(mirror.Config{Store: p.client, Read: p.read, Keys: reads.Schedule, MaxAge: mirror.StandbyMaxAge})
-	p.ofSlots = len(p.subjects)
-	if a.Rollouts != nil {
-		records := changes.Track(a.Rollouts.Records(a.Group.Name()))
-		unlessDeferred := func() bool { return !a.participant.HasDeferred() }
-		p.subjects = append(p.subjects, subject{records, unlessDeferred, a.expireRollouts, func(now, _ time.Time) { a.participant.Confirm(now) }})
+// poll reads the store if that is due, and hands the result to the parts of the agent.
+func (a *Agent) poll(ctx context.Context, now time.Time) {
+	p := &a.poller
+	isFull := now.Sub(p.fullAt).Abs() >= fullPoll
+	if !isFull && now.Sub(p.polledAt).Abs() < min(p.interval, a.pollInterval()) {
+		return
 	}
-	others := p.subjects
-	expireAll := func() { // the store was restored
-		for _, s := range others {
-			s.expire()
-		}
+	p.polledAt, p.interval = now, a.pollInterval()
+	if isFull {
+		p.fullAt = now
 	}
-	p.subjects = append(p.subjects, subject{changes.Track(clientv3.OpGet(recipes.EpochKey)), never, expireAll, func(_, _ time.Time) {}})
-	return p
-}
 
-func (a *Agent) expireTerms() {
-	a.terms.Expire()
-	a.canary.Expire()
-	a.participant.ExpireTerms()
-}
+	// A change of a rollout that the participant has deferred waits for the next full poll.
+	withRollouts := isFull || !a.participant.HasDeferred()
+	seen, err := a.readView(ctx, isFull)
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) && !p.isRestricted {
+		p.isRestricted = true
+		seen, err = a.readView(ctx, isFull)
+	}
+	if err == nil && !withRollouts {
+		seen.rollouts = p.last.rollouts
+	}
+	if !seen.terms.Matches(p.last.terms) || p.terms == nil {
+		p.terms, err = a.readTerms(ctx, err)
+	}
+	if ctx.Err() == nil {
+		a.Warn("cannot read the policy", err)
+	}
 
-func (a *Agent) expireRollouts() {
-	a.terms.Expire()
-	a.participant.Expire()
+	// The slots of restarts are in other groups, so a file on the machine tells when to look for them.
+	keptRestart := a.participant.LastKeptRestart()
+	if hasChanged := seen.slot != p.last.slot || !keptRestart.Equal(p.keptRestart); hasChanged && seen.slot.IsKnown() {
+		a.expireComparison()
+	}
+
+	// Whether a rollout binds the machine also depends on the progress of other machines, which no stamp covers.
+	mayBeFreed := isFull && a.terms.IsBound()
+	if mayBeFreed || seen.rollouts != p.last.rollouts {
+		a.hasTerms = false
+	}
+
+	a.terms.SetGroup(p.terms)
+	a.canary.SetTerms(p.terms)
+	a.participant.SetTerms(p.terms)
+	if withRollouts {
+		a.participant.NotePoll(seen.rollouts, now)
+	}
+	if isFull || err != nil {
+		a.presence.NotePoll(seen.status, now)
+	}
+	p.last, p.keptRestart = seen, keptRestart
 }
 
 // pollInterval returns the time until the next poll. A machine that is far from its turn loses nothing by late news.
@@ -91,88 +110,89 @@ func (a *Agent) pollInterval() time.Duration {
 	return min(quickPoll, stepsPerPoll*a.Settings.Poll)
 }
 
+// readView makes the one request of a poll.
+func (a *Agent) readView(ctx context.Context, withStatus bool) (seen view, err error) {
+	keys := a.Group.ReadsOf(a.Self.ID, a.Self.Hostname)
+	if !withStatus {
+		keys.Status = nil
+	}
+
+	// A new epoch shows a restore, which can bring back old slots and ends all rollouts.
+	var rollouts []clientv3.Op
+	if epoch := clientv3.OpGet(recipes.EpochKey); !a.poller.isRestricted {
+		keys.Slot = append(keys.Slot, epoch)
+		if a.Rollouts != nil {
+			rollouts = []clientv3.Op{epoch, a.Rollouts.Records(a.Group.Name())}
+		}
+	}
+
+	err = a.InStore(ctx, func(ctx context.Context) error {
+		resp, err := a.Group.Poll(ctx, continuity.StampReads(slices.Concat(keys.Slot, keys.Terms, rollouts, keys.Status)...)...)
+		if err != nil {
+			return err
+		}
+
+		answers := resp.Responses
+		nextStamp := func(reads []clientv3.Op) (s continuity.Stamp) {
+			if len(reads) > 0 {
+				s, answers = a.Group.Continuity().Stamp(answers[:len(reads)]), answers[len(reads):]
+			}
+			return s
+		}
+		seen = view{slot: nextStamp(keys.Slot), terms: nextStamp(keys.Terms), rollouts: nextStamp(rollouts), status: nextStamp(keys.Status)}
+		return nil
+	})
+	return seen, err
+}
+
+// readTerms fetches the terms of the group. It does not ask a store that has just failed to answer the poll.
+func (a *Agent) readTerms(ctx context.Context, pollErr error) (*slots.Terms, error) {
+	if pollErr != nil {
+		return nil, pollErr
+	}
+	return a.canary.ReadTerms(ctx)
+}
+
 // mayDeferNews reports whether the next full poll is soon enough to learn that a rollout has changed. It is not for a machine with
 // an obstacle of its own: an operator who skips that machine expects the rollout to go on.
 func (a *Agent) mayDeferNews() bool {
-	awaitsRollout := a.state == Blocked && a.why.Has(reason.AwaitsRollout, reason.RolloutPaused, reason.Preparing)
-	return a.Settings.Poll <= quickPoll && (a.state == Idle || a.state == Closed || a.state == Queued || awaitsRollout)
-}
-
-// poll asks for changes if that is due, and tells the parts.
-func (a *Agent) poll(ctx context.Context, now time.Time) {
-	if a.Group == nil {
-		return
+	if a.Settings.Poll > quickPoll {
+		return false
 	}
-	if a.poller == nil {
-		a.poller = a.newPoller()
+	if a.state == Blocked {
+		return a.why.Has(reason.AwaitsRollout, reason.RolloutPaused, reason.Preparing)
 	}
-	a.watchSchedule(ctx, now)
-	p := a.poller
-	isFull := now.Sub(p.polledAll).Abs() >= fullPoll
-	if !isFull && now.Sub(p.polled).Abs() < min(p.interval, a.pollInterval()) {
-		return
-	}
-	p.polled, p.interval = now, a.pollInterval()
-	if isFull {
-		p.polledAll = now
-	}
-	due := slices.DeleteFunc(slices.Clone(p.subjects), func(s subject) bool { return !isFull && !s.isQuick() })
-	err := a.InStore(ctx, func(ctx context.Context) error { return p.ask(ctx, due, now) })
-	if storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a machine that follows no rollouts needs only the keys of its slots
-		p.subjects = p.subjects[:p.ofSlots]
-	}
-	if err != nil {
-		for _, s := range p.subjects { // their own reads report the error
-			s.keys.Reset()
-		}
-		a.terms.Expire()
-	}
+	return a.state.isOneOf(Idle, Closed, Queued)
 }
 
 // watchSchedule lets a machine go in the step after an operator has ended its hold, or opened the window of its group.
 func (a *Agent) watchSchedule(ctx context.Context, now time.Time) {
-	schedule := a.poller.schedule
+	p := &a.poller
 	if !a.why.Has(reason.GroupWindow, reason.NoCommonWindow, reason.OnHold) {
-		schedule.Stop()
+		p.unwatch()
 		return
 	}
+	if p.schedule == nil {
+		p.schedule = a.Group.MirrorSchedule()
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
 	defer cancel()
-	if before := schedule.Revision(); schedule.Sync(ctx, now) == nil && schedule.Revision() != before { // after an error, the polls remain
-		a.terms.Expire()
+	before := p.schedule.Revision()
+	if p.schedule.Sync(ctx, now) == nil && p.schedule.Revision() != before { // after an error, the polls remain
+		a.hasTerms = false
 	}
+}
+
+func (p *poller) unwatch() {
+	if p.schedule != nil {
+		p.schedule.Stop()
+	}
+	p.schedule = nil
 }
 
 // stopPolls forgets what the polls have seen.
 func (a *Agent) stopPolls() {
-	if a.poller != nil {
-		a.poller.schedule.Stop()
-	}
-	a.poller = nil
-}
-
-func (p *poller) read(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	sent := time.Now()
-	resp, err := slots.Txn(ctx, p.client, "poll", nil, reads...)
-	p.continuity.Observe(sent, resp, err)
-	return resp, err
-}
-
-func (p *poller) ask(ctx context.Context, due []subject, now time.Time) error {
-	var reads []clientv3.Op
-	var firsts []int // of each subject in reads
-	for _, s := range due {
-		firsts, reads = append(firsts, len(reads)), append(reads, s.keys.Reads()...)
-	}
-	resp, err := p.read(ctx, reads...)
-	if err != nil {
-		return err
-	}
-	for i, s := range due {
-		s.confirm(now, now.Add(p.interval))
-		if s.keys.Update(resp.Header, resp.Responses[firsts[i]:]) {
-			s.expire()
-		}
-	}
-	return nil
+	a.poller.unwatch()
+	a.poller = poller{}
 }

@@ -117,7 +117,7 @@ func (a *Agent) moveTo(next *Config) {
 	a.Self, a.Log = next.Self, next.Log
 	a.useStoreOf(next)
 	a.expireComparison()
-	a.terms = admission.Cache{}
+	a.terms, a.hasTerms = admission.Terms{}, false
 	a.presence.DoubtMember()
 }
 

@@ -181,7 +181,7 @@ func (a *Agent) checks(now time.Time) pipeline.Checks {
 				return "", err
 			}
 		}
-		instances, err := a.canary.Run(ctx, now)
+		instances, err := a.runChecks(ctx, now)
 		err = a.bootCheck.Check(ctx, now, err)
 		if err != nil || a.awaitsUndrain() { // it may be a hook that ends the request of the sentinel command
 			return instances, err
@@ -302,6 +302,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	a.unsilence(ctx, true)
 	a.participant.SetVerified()
 	a.canary.SetHealthy()
+	a.poller.interval = 0 // the soak that begins now needs the current policy
 	a.transition(Idle, now, note(why))
 	return nil
 }

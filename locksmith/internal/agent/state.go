@@ -167,6 +167,8 @@ func publishedStates() (all []State) {
 	return all
 }
 
+func (s State) isOneOf(some ...State) bool { return slices.Contains(some, s) }
+
 // isWithoutSlot reports whether a machine in this state is in service, and only waits.
 func (s State) isWithoutSlot() bool {
 	return s == Idle || s == Closed || s == Blocked || s == Queued || s == BackingOff

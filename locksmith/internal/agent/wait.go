@@ -117,21 +117,8 @@ func (a *Agent) awaitJobs(now time.Time) reason.List {
 	return why
 }
 
-// termsPoll is how often a machine that waits reads schedules and rollouts, unless a poll finds a change.
-const termsPoll = time.Minute
-
+// admit returns what the rules have against the request now.
 func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
-	switch a.State() {
-	case Closed, Blocked, Queued:
-		a.terms.MaxAge = termsPoll
-	case Holding, Draining, Updating, Rebooting: // the brakes follow
-		a.terms.MaxAge = admission.UntilExpired
-	default:
-		a.terms.MaxAge = 0
-	}
-	if a.isOnCall() && a.terms.Err == nil {
-		a.terms.MaxAge = admission.UntilExpired
-	}
 	if a.state == Idle { // later stages must not pass while slow blockers are asked
 		a.announceWish(ctx, now)
 	}
@@ -140,9 +127,16 @@ func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
 	if a.state == Queued && a.isAsleep { // it asks when it wakes, before it takes a slot
 		p.Admission.Quorum = nil
 	}
-	why := p.Admit(ctx, now)
-	a.Warn("cannot read the schedule and the rollouts of the group", a.terms.Err)
-	return why
+
+	// A request begins with fresh terms. While it waits, the polls keep them current, and with the slot, the brakes follow.
+	isUnderWay := a.State().isOneOf(Closed, Blocked, Queued, Holding, Draining, Updating, Rebooting)
+	isCurrent := a.hasTerms && !a.terms.HasLapsed(now)
+	if !isUnderWay || !isCurrent {
+		err := p.Admission.ReadTerms(ctx, &p.Request, now)
+		a.hasTerms = err == nil
+		a.Warn("cannot read the schedule and the rollouts of the group", err)
+	}
+	return p.Admit(ctx, now)
 }
 
 // askTriggers is [trigger.Requests.Ask] with the requests of rollouts.
@@ -181,7 +175,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	case isRefused:
 		a.waits(a.presence.Waiter.Why(refused.Reason()))
 		if refused.Kind == slots.RefusedClosed || refused.Kind == slots.RefusedOnHold { // the machine would not have queued
-			a.terms.Expire()
+			a.hasTerms = false
 		}
 		return a.Settings.Poll, nil
 	case err != nil:

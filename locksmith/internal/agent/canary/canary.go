@@ -1,4 +1,8 @@
-// Package canary keeps checking a machine on whose health other machines rely.
+// Package canary keeps track of the health of a machine that has no slot, while other machines rely on it.
+//
+// They do so all the time if the group has a soak time or counts unhealthy machines as down, because one of them may ask for
+// a slot at any moment. In any other group, they do so while the machine is on trial: it is done with an update that
+// others have yet to install. The agent runs the checks, and its status tells the group.
 package canary
 
 import (
@@ -9,114 +13,94 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// soakPoll is how often a machine asks whether its group relies on its health.
-const soakPoll = 15 * time.Second
-
-// Watch runs the health checks of a machine without a slot, if its group has a soak time or counts unhealthy machines as down.
-// It does so all the time, because another machine may ask for a slot at any moment. In any other group, it runs them while
-// the machine is on trial after an update. The status tells the group.
+// Watch says when the health checks are due, and records their results in the journal.
 type Watch struct {
 	*setup.Setup
 	Journal *journal.Journal
-	// CheckUpdate is one more health check. It runs when those of the settings pass.
-	CheckUpdate func(ctx context.Context, now time.Time) error
-	// IsOnTrial reports whether other machines rely on this one because of its last update.
-	IsOnTrial func(now time.Time) bool
 
 	Soak time.Duration // of the group, as last read; 0: none
 
-	isAlwaysOn bool      // by the policy, as last read
-	askedAt    time.Time // when the store was asked for that
-	hasAnswer  bool
-	sameUntil  time.Time // see Confirm
+	isAlwaysOn bool // by the policy, as last read
+	hasPolicy  bool // the last poll has confirmed the policy
 	checkedAt  time.Time
 	recovery   health.Tracker
 	failures   health.Failures
 }
 
+// SetTerms takes the terms of the group from a poll. With nil the poll has failed, and the last policy stays in use.
+func (w *Watch) SetTerms(terms *slots.Terms) {
+	w.hasPolicy = terms != nil
+	if terms == nil {
+		return
+	}
+
+	wasAlwaysOn := w.isAlwaysOn
+	w.Soak = time.Duration(terms.Policy.SoakSeconds) * time.Second
+	w.isAlwaysOn = w.Soak > 0 || terms.Policy.CountsMissing()
+	if stops := wasAlwaysOn && !w.isAlwaysOn; stops && !w.Journal.IsUnhealthy() {
+		w.failures = health.Failures{} // no further check would correct them
+	}
+}
+
+// ReadTerms fetches the terms of the group, and brings Soak up to date.
+func (w *Watch) ReadTerms(ctx context.Context) (terms *slots.Terms, err error) {
+	err = w.InStore(ctx, func(ctx context.Context) error {
+		found, err := w.Group.Terms(ctx)
+		if err == nil {
+			terms = &found
+			w.SetTerms(terms)
+		}
+		return err
+	})
+	return terms, err
+}
+
+// KnowsSoak reports whether Soak is that of the policy.
+func (w *Watch) KnowsSoak() bool { return w.hasPolicy || w.Group == nil }
+
+// IsDue reports whether other machines rely on the checks, and the last ones are older than the setting poll.
+func (w *Watch) IsDue(now time.Time, isOnTrial bool) bool {
+	isNeeded := w.isAlwaysOn || isOnTrial
+	return isNeeded && now.Sub(w.checkedAt).Abs() >= w.Settings.Poll
+}
+
+// ForgetUnlessNeeded forgets that the machine is unhealthy if nobody relies on its checks anymore.
+func (w *Watch) ForgetUnlessNeeded(isOnTrial bool) {
+	if w.isAlwaysOn || isOnTrial {
+		return
+	}
+	if w.KnowsSoak() && w.Journal.IsUnhealthy() {
+		w.SetHealthy()
+	}
+}
+
 // SetHealthy notes that the machine has passed its checks for long enough.
 func (w *Watch) SetHealthy() {
-	w.Expire()
 	w.failures = health.Failures{}
 	w.Journal.SetUnhealthy(reason.Reason{})
+}
+
+// Count adds one result of the checks to [Watch.Verdict].
+func (w *Watch) Count(now time.Time, failed error) {
+	w.failures.Observe(now, failed, w.Settings.Health.StableFor, w.Settings.Poll+setup.CheckTimeout)
 }
 
 // Verdict returns what the checks have shown for health.stable_for.
 func (w *Watch) Verdict() health.Verdict { return w.failures.Verdict() }
 
-// Expire makes the next step read the policy.
-func (w *Watch) Expire() { w.askedAt, w.hasAnswer = time.Time{}, false }
-
-// Confirm says that the policy need not be read again before a time, unless Expire is called.
-func (w *Watch) Confirm(until time.Time) { w.sameUntil = until }
-
-// Step runs the checks if they are due.
-func (w *Watch) Step(ctx context.Context, now time.Time) {
-	if isKnown := w.hasAnswer && now.Before(w.sameUntil); !isKnown && now.Sub(w.askedAt).Abs() >= soakPoll {
-		err := w.ReadPolicy(ctx)
-		w.askedAt, w.hasAnswer = now, err == nil
-		w.Warn("cannot read the policy", err)
-	}
-	w.ForgetUnlessNeeded(now)
-	if w.isNeeded(now) && w.Group != nil && now.Sub(w.checkedAt).Abs() >= w.Settings.Poll {
-		w.Check(ctx, now)
-	}
-}
-
-func (w *Watch) isNeeded(now time.Time) bool { return w.isAlwaysOn || w.IsOnTrial(now) }
-
-// ForgetUnlessNeeded forgets that the machine is unhealthy if nobody relies on its checks anymore.
-func (w *Watch) ForgetUnlessNeeded(now time.Time) {
-	if w.hasAnswer && w.Journal.IsUnhealthy() && !w.isNeeded(now) {
-		w.failures = health.Failures{}
-		w.Journal.SetUnhealthy(reason.Reason{})
-	}
-}
-
-// KnowsSoak reports whether Soak is that of the policy.
-func (w *Watch) KnowsSoak() bool { return w.hasAnswer }
-
-// ReadPolicy brings Soak up to date.
-func (w *Watch) ReadPolicy(ctx context.Context) error { return w.InStore(ctx, w.readPolicy) }
-
-func (w *Watch) readPolicy(ctx context.Context) error {
-	terms, err := w.Group.Terms(ctx)
-	if err != nil {
-		return err
-	}
-	w.Soak = time.Duration(terms.Policy.SoakSeconds) * time.Second
-	w.isAlwaysOn = w.Soak > 0 || terms.Policy.CountsMissing()
-	if !w.isAlwaysOn && !w.Journal.IsUnhealthy() {
-		w.failures = health.Failures{}
-	}
-	return nil
-}
-
-// Run runs the checks now. Their result counts for [Watch.Verdict].
-func (w *Watch) Run(ctx context.Context, now time.Time) (instances string, failed error) {
-	instances, failed = w.CheckHealth(ctx)
-	if failed == nil {
-		failed = w.CheckUpdate(ctx, now)
-	}
-	w.failures.Observe(now, failed, w.Settings.Health.StableFor, w.Settings.Poll+setup.CheckTimeout)
-	return instances, failed
-}
-
-// Check is [Watch.Run]. If the group relies on the checks, it also notes their result in the journal.
-func (w *Watch) Check(ctx context.Context, now time.Time) {
+// Record notes one result of the checks in the journal, if other machines rely on them. One failure makes the machine
+// unhealthy. It is healthy again when the checks have passed for health.stable_for.
+func (w *Watch) Record(now time.Time, isOnTrial bool, instances string, failed error) {
 	w.checkedAt = now
-	instances, failed := w.Run(ctx, now)
-	if w.isNeeded(now) && ctx.Err() == nil {
-		w.observe(now, instances, failed)
-	}
-}
-
-func (w *Watch) observe(now time.Time, instances string, failed error) {
-	if failed == nil && !w.Journal.IsUnhealthy() {
+	isNeeded := w.isAlwaysOn || isOnTrial
+	staysHealthy := failed == nil && !w.Journal.IsUnhealthy()
+	if !isNeeded || staysHealthy {
 		return
 	}
+
 	w.Warn("the machine is not healthy, so other machines may wait", failed)
 	result := w.recovery.Observe(health.Periods{StableFor: w.Settings.Health.StableFor}, now, instances, failed)
 	if result.State != health.Healthy {

@@ -11,7 +11,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
@@ -26,7 +28,7 @@ func (p *Participant) openInbox() *rollout.Inbox {
 func (p *Participant) Leave() {
 	p.unwatch()
 	p.usersAt = time.Time{}
-	p.inbox, p.nextRead, p.hasRead, p.denied, p.terms = nil, time.Time{}, false, "", admission.Cache{}
+	p.inbox, p.nextRead, p.hasRead, p.denied, p.terms = nil, time.Time{}, false, "", admission.Terms{}
 	for _, t := range p.Tasks {
 		t.isCurrent = false
 	}
@@ -35,16 +37,25 @@ func (p *Participant) Leave() {
 // Expire makes the next step read the rollouts.
 func (p *Participant) Expire() { p.isStale.Store(true) }
 
-// ExpireTerms makes the next check of a restart read the terms of the group.
-func (p *Participant) ExpireTerms() { p.terms.Expire() }
+// SetTerms takes the terms of the group from a poll, or nil if that has failed.
+func (p *Participant) SetTerms(terms *slots.Terms) { p.terms.SetGroup(terms) }
 
-// Confirm says that no rollout has changed. That replaces a read, unless a task needs one for another reason.
-func (p *Participant) Confirm(now time.Time) {
+// NotePoll takes the stamp of the group's rollouts from a poll. If they have changed, the next step reads them. If not, the
+// poll replaces the periodic read, unless a task needs that for another reason.
+func (p *Participant) NotePoll(rollouts continuity.Stamp, now time.Time) {
+	earlier := p.polled
+	p.polled = rollouts
 	needsRead := func(t *task) bool {
 		onlyWaits := t.Progress.State == rollout.Waiting && t.Rollout.Ended(now) == ""
-		return t.isCurrent && !t.isOver() && !onlyWaits
+		return t.isOpen() && !onlyWaits
 	}
-	if p.hasRead && p.damage == nil && !slices.ContainsFunc(p.Tasks, needsRead) {
+
+	switch {
+	case !rollouts.IsKnown(): // the periodic reads go on
+	case !rollouts.Matches(earlier):
+		p.Expire()
+	case !p.hasRead, p.damage != nil: // the next read may succeed
+	case !slices.ContainsFunc(p.Tasks, needsRead):
 		p.nextRead = now.Add(InboxPoll)
 		p.prune(now)
 	}
@@ -128,9 +139,9 @@ func (p *Participant) takeOver(ctx context.Context, assignments []rollout.Assign
 			p.Tasks = append(p.Tasks, t)
 		}
 		if assignments[i].Rollout.Unit == "" && t.Progress.Attempt < assignments[i].Target.Attempt {
-			p.OnRetry(now)
+			p.news.IsRetried = true
 			if t.Rollout.Update && t.Progress.State == rollout.Failed {
-				p.OnUpdateRetry()
+				p.news.IsUpdateRetried = true
 			}
 		}
 		t.update(&assignments[i], p.BootID, now)
@@ -190,5 +201,5 @@ func (p *Participant) IsFarFromTurn() bool {
 	isFar := func(t *task) bool {
 		return t.awaitsStage() && p.stageInterval(t) >= InboxPoll/3 || t.Progress.Reason.Code == reason.RolloutStaggered
 	}
-	return p.job != nil && p.job.isOnCall() || slices.ContainsFunc(p.Tasks, isFar)
+	return p.isOnCall() || slices.ContainsFunc(p.Tasks, isFar)
 }

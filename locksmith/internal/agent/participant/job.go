@@ -46,9 +46,12 @@ func (j *restartJob) onWait(why reason.List) {
 	j.wakeUp()
 }
 
-// isOnCall reports whether the job waits in a long queue.
-func (j *restartJob) isOnCall() bool {
-	why := j.waits.Load()
+// isOnCall reports whether a job waits in a long queue.
+func (p *Participant) isOnCall() bool {
+	if p.job == nil {
+		return false
+	}
+	why := p.job.waits.Load()
 	return why != nil && why.Has(reason.LongQueue)
 }
 

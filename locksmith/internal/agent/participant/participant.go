@@ -14,6 +14,7 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -25,13 +26,12 @@ type Participant struct {
 	Journal *journal.Journal
 	Units   Units
 
-	OnChange      func()              // a rollout of the group has changed
-	OnRetry       func(now time.Time) // an operator has retried the machine's reboot
-	OnUpdateRetry func()              // an operator has retried the machine's failed update, perhaps after the end of its rollout
-	Wake          chan struct{}       // gets a value when the next step has something to do; its capacity is 1
+	Wake chan struct{} // gets a value when the next step has something to do; its capacity is 1
 
 	taskList
-	inbox    *rollout.Inbox // nil: the agent has not followed in this group
+	inbox    *rollout.Inbox   // nil: the agent has not followed in this group
+	polled   continuity.Stamp // of the rollouts at the last poll
+	news     News             // for the next Refresh to return
 	nextRead time.Time
 	hasRead  bool      // the last read has succeeded
 	hasUsers bool      // the store, at the last read that needed it
@@ -43,7 +43,7 @@ type Participant struct {
 	requested  []*task // whose reboot was among the last requests
 
 	job       *restartJob     // nil: no restart runs or waits for its slot
-	terms     admission.Cache // for restarts
+	terms     admission.Terms // for restarts
 	isLeaving bool            // no restart begins: the agent waits for the end of one to leave its group
 	nextJob   time.Time       // no restart begins earlier
 	rechecks  rechecks
@@ -62,7 +62,7 @@ func (p *Participant) Load() { p.load(p.StateDir) }
 
 // Intervals and limits.
 const (
-	InboxPoll = rollout.NoticeTime // between two reads, unless a rollout changes or [Participant.Confirm] saves one
+	InboxPoll = rollout.NoticeTime // between two reads, unless a rollout changes or [Participant.NotePoll] saves one
 	maxWhy    = 1000               // bytes
 )
 
@@ -114,23 +114,42 @@ func (p *Participant) Follows() bool {
 	return p.Rollouts != nil && p.Group != nil && p.BootID != "" && (p.Settings.Rollouts.Any() || p.HasOpenTasks())
 }
 
-// Step precedes each step of the agent. Without an answer of the store, the agent goes on with what it knows: it
+// News is what the rest of the agent must know about a read of the rollouts.
+type News struct {
+	HasChanged      bool // a rollout of the group may have changed
+	IsRetried       bool // an operator has retried the machine's reboot, or started another one
+	IsUpdateRetried bool // an operator has retried its failed update, perhaps after the end of that rollout
+}
+
+// Refresh reads the rollouts if that is due. Without an answer of the store, the agent goes on with what it knows: it
 // reads again before it acts.
-func (p *Participant) Step(ctx context.Context, r Reboot, now time.Time) {
-	if !p.Follows() {
-		return
-	}
+func (p *Participant) Refresh(ctx context.Context, now time.Time) (news News) {
+	p.news.IsRetried = false // a retry that the brakes have seen must not shorten the back-off from a later failure
 	p.refreshUpdateWarnings(ctx, now)
 	p.checkStages(ctx, now)
-	if p.isStale.Load() {
-		p.OnChange()
+
+	isStale := p.isStale.Load()
+	if isStale {
 		p.doubtEndOfTrial(now)
 	}
-	if wait := p.nextRead.Sub(now); p.isStale.Load() || wait <= 0 || wait > InboxPoll { // the clock may have been ahead
+	if isStale || !isAtMostAhead(p.nextRead, now, InboxPoll) {
 		if err := p.Read(ctx, now); ctx.Err() == nil {
 			p.Warn("cannot read the rollouts", err)
 		}
 	}
+
+	news, p.news = p.news, News{}
+	news.HasChanged = isStale
+	return news
+}
+
+// isAtMostAhead reports whether a time is still to come, and within a limit. One beyond that was set by a clock that was ahead.
+func isAtMostAhead(t, now time.Time, limit time.Duration) bool {
+	return t.After(now) && t.Sub(now) <= limit
+}
+
+// Step follows Refresh. It brings the progress of the tasks up to date, and runs restarts.
+func (p *Participant) Step(ctx context.Context, r Reboot, now time.Time) {
 	p.Track(ctx, r, now)
 	for _, t := range p.trials(now) {
 		p.followTrial(ctx, t, now)

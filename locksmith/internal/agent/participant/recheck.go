@@ -16,6 +16,14 @@ import (
 // rechecks has one entry for each slot that a failed restart keeps on this machine, with or without a rollout.
 type rechecks []*restart.Recheck
 
+// LastKeptRestart returns when a restart on this machine has last ended without releasing its slot, or zero.
+func (p *Participant) LastKeptRestart() time.Time {
+	if p.Units == nil {
+		return time.Time{}
+	}
+	return restart.LastKept(p.Units)
+}
+
 // FindFailedRestarts takes all slots with the machine's id, and picks those that [Participant.Recheck] looks after.
 func (p *Participant) FindFailedRestarts(held []*slots.Slot) {
 	var found rechecks

@@ -84,14 +84,15 @@ func (p *Participant) whyNotRestart(ctx context.Context, t *task, now time.Time)
 	}
 	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
-	p.terms.MaxAge = 0
-	if p.job != nil && p.job.isOnCall() { // its last check reads the store
-		p.terms.MaxAge = admission.UntilExpired
-	}
-	controller := p.Admission(&p.terms)
+	controller, request := p.Admission(&p.terms), p.restartRequest(t)
 	controller.Quorum = nil
 	p.stagger(&controller, t, now)
-	return rollout.Waiting, controller.Refusals(ctx, p.restartRequest(t), now)
+
+	// A job that is far back in a long queue makes do with the polls. Its last check reads the store.
+	if !p.isOnCall() {
+		_ = controller.ReadTerms(ctx, request, now) // the job reports a store that does not answer
+	}
+	return rollout.Waiting, controller.Refusals(ctx, request, now)
 }
 
 func (p *Participant) restartRequest(t *task) *admission.Request {

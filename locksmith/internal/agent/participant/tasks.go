@@ -54,6 +54,9 @@ func (t *task) isOver() bool {
 	return !t.Began && (t.Progress.State == rollout.Done || t.Ended != "" && (isWaiting || t.Progress.State == rollout.Failed))
 }
 
+// isOpen reports whether the store has the assignment, and the machine has more to do or to report for it.
+func (t *task) isOpen() bool { return t.isCurrent && !t.isOver() }
+
 // HasFailed reports whether an open rollout counts the machine as failed.
 func (p *Participant) HasFailed() bool {
 	return slices.ContainsFunc(p.Tasks, func(t *task) bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
+	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 	"github.com/coordd/coordd/locksmith/slots"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/recipes"
@@ -25,9 +26,9 @@ type Presence struct {
 	ChecksGroupName bool // see [slots.Group.CheckName]
 
 	groupName  groupName
-	reportedAt time.Time // when the store last confirmed the status
-	isCompared bool      // the last report has only compared
-	memberAt   time.Time // when the store last confirmed Member
+	reportedAt time.Time        // when the store last confirmed the status
+	polled     continuity.Stamp // of its keys at the last poll; unknown if the agent has written them since
+	memberAt   time.Time        // when the store last confirmed Member
 
 	looksHealthy bool // by the status that the store has
 }
@@ -78,30 +79,38 @@ func (p *Presence) DoubtMember() { p.memberAt = time.Time{} }
 // ReportPoll is how often the agent compares a status that has not changed with the store, which may have been restored.
 const ReportPoll = time.Minute
 
-// Expire makes the next report compare the status with the store.
-func (p *Presence) Expire() { p.reportedAt, p.isCompared = time.Time{}, false }
-
-// Confirm says that the machine's keys have not changed. That replaces a comparison, if there has been one since the last write.
-func (p *Presence) Confirm(now time.Time) {
-	if p.isCompared {
+// NotePoll takes the stamp of the machine's keys from a poll. If they have not changed since the last comparison, that saves
+// the next one. Otherwise the next report compares.
+func (p *Presence) NotePoll(keys continuity.Stamp, now time.Time) {
+	p.reportedAt = time.Time{}
+	if keys.Matches(p.polled) {
 		p.reportedAt = now
 	}
+	p.polled = keys
 }
 
 // Report writes the status to the store, and with it the machine's entry in the list of its group. If the store cannot tell which
 // member runs here, Report writes everything else and returns the error.
 func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (err error) {
-	isUrgent := !p.memberAt.IsZero() && p.Group != nil && p.Group.IsCutOff() // the next report finds the member
+	// After an outage the status is urgent, so the member that is known will do until the next report.
+	isCutOff := p.Group != nil && p.Group.IsCutOff()
+	isUrgent := isCutOff && !p.memberAt.IsZero()
 	if now.Sub(p.memberAt) >= MemberPoll && !isUrgent {
 		err = p.findMember(ctx, now, setup.StoreTimeout)
 	}
 	s.Member = p.Member
+
+	// An unhealthy machine compares each time, because a restore must not make it look healthy.
 	isSame := p.Waiter.HasReported(s)
-	if isSame && !s.Unhealthy && now.Sub(p.reportedAt).Abs() < ReportPoll { // a restore must not make a broken machine look healthy
+	mustCompare := s.Unhealthy || now.Sub(p.reportedAt).Abs() >= ReportPoll
+	if isSame && !mustCompare {
 		return err
 	}
+
 	reportErr := p.InStore(ctx, func(ctx context.Context) error { return p.Waiter.Report(ctx, s) })
-	p.isCompared = isSame && reportErr == nil
+	if !isSame || reportErr != nil {
+		p.polled = continuity.Stamp{}
+	}
 	if reportErr == nil {
 		p.looksHealthy = !s.Unhealthy
 		p.reportedAt = now

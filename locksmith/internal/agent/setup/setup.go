@@ -104,9 +104,9 @@ func (s *Setup) CheckHealth(ctx context.Context) (instances string, failed error
 }
 
 // Admission returns what the rules need to know about the machine.
-func (s *Setup) Admission(cache *admission.Cache) admission.Controller {
+func (s *Setup) Admission(terms *admission.Terms) admission.Controller {
 	c := admission.Controller{
-		Group: s.Group, Home: s.Group, Schedule: s.Schedule, Blocks: s.Machine.Blocks, Quorum: s.Machine.Quorum, Cache: cache,
+		Group: s.Group, Home: s.Group, Schedule: s.Schedule, Blocks: s.Machine.Blocks, Quorum: s.Machine.Quorum, Terms: terms,
 		Candidates: s.Candidates,
 	}
 	if s.Rollouts != nil {

@@ -151,7 +151,7 @@ func (u *Updater) ReviewSoak(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	if !isHealthy {
-		defer u.canary.ForgetUnlessNeeded(now) // the rollout may turn out to be over
+		defer func() { u.canary.ForgetUnlessNeeded(u.IsOnTrial(now)) }() // the rollout may turn out to be over
 		return u.participant.Relapse(ctx, participant.Cause{IsAfterSoak: !u.mustRunDaemons(now)}, now)
 	}
 

@@ -168,7 +168,7 @@ func (u *Updater) StartDaemons(ctx context.Context) {
 
 // ChecksAfterUndrain reports whether [Updater.CheckServices] waits for the undrain. The checks must then run again after it.
 func (u *Updater) ChecksAfterUndrain(now time.Time) bool {
-	return u.awaitsUndrain() && u.isOnTrial(now)
+	return u.awaitsUndrain() && u.IsOnTrial(now)
 }
 
 // CheckServices is the health check of the daemons and the elected services. It applies from the undrain until the rollout of the

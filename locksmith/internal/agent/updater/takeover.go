@@ -35,7 +35,7 @@ func (u *Updater) TakeOver(ctx context.Context) (hasMoved bool, wait reason.List
 		if slices.Contains(u.journal.TakenOver, s.Name) {
 			continue
 		}
-		if err := u.canary.ReadPolicy(ctx); err != nil {
+		if _, err := u.canary.ReadTerms(ctx); err != nil {
 			return false, nil, err
 		}
 

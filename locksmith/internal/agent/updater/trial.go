@@ -12,8 +12,8 @@ import (
 // Until its soak ends, every daemon must run: see services.go. This file has the milder check for the time after that. An operator may
 // now stop a daemon, and only a failure or a crash counts. The machine then relapses, and that daemon must run again.
 
-// isOnTrial reports whether other machines rely on the health of this one because of an update.
-func (u *Updater) isOnTrial(now time.Time) bool { return u.mustRunDaemons(now) || u.isWatched(now) }
+// IsOnTrial reports whether other machines rely on the health of this one because of an update.
+func (u *Updater) IsOnTrial(now time.Time) bool { return u.mustRunDaemons(now) || u.isWatched(now) }
 
 // isWatched reports whether an update is done, and other machines have yet to follow it.
 func (u *Updater) isWatched(now time.Time) bool {

@@ -59,9 +59,7 @@ type Updater struct {
 
 // New returns an Updater. Call [Updater.Recover] when the journal and the participant are loaded.
 func New(s *setup.Setup, j *journal.Journal, p *participant.Participant, c *canary.Watch) *Updater {
-	u := &Updater{Setup: s, journal: j, participant: p, canary: c}
-	c.IsOnTrial = u.isOnTrial
-	return u
+	return &Updater{Setup: s, journal: j, participant: p, canary: c}
 }
 
 // Phase returns how far the update is.

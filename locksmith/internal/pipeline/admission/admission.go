@@ -3,6 +3,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -45,7 +46,7 @@ type Controller struct {
 	// Examine runs the health checks, and returns what they have shown for health.stable_for.
 	Examine func(context.Context) health.Verdict
 
-	Cache *Cache // nil: each check reads the store
+	Terms *Terms // as the caller has last read them; nil: each check reads the store
 }
 
 // check is one look at some rules.
@@ -54,7 +55,12 @@ type check struct {
 	request *Request
 	rules   ruleSet
 	now     time.Time
-	terms   terms
+	terms   *Terms
+}
+
+// newCheck begins a check of the rules that a request treats in one way.
+func (c *Controller) newCheck(r *Request, t rules.Treatment, now time.Time) *check {
+	return &check{Controller: c, request: r, rules: r.rulesWith(t), now: now, terms: cmp.Or(c.Terms, &Terms{})}
 }
 
 // steps returns the parts of a check, the cheapest first.
@@ -64,7 +70,7 @@ func (c *check) steps() []func(context.Context) reason.List {
 
 // Refusals returns why the request must wait, or nothing. It stops at the first step that objects.
 func (c *Controller) Refusals(ctx context.Context, r *Request, now time.Time) reason.List {
-	k := &check{Controller: c, request: r, rules: r.rulesWith(rules.Obeys), now: now}
+	k := c.newCheck(r, rules.Obeys, now)
 	for _, step := range k.steps() {
 		why := k.rules.filter(step(ctx))
 		if len(why) > 0 && k.findRepair(ctx) {
@@ -85,7 +91,7 @@ func (c *Controller) Warnings(ctx context.Context, r *Request, now time.Time) (w
 		why = slices.Concat(c.Candidates.Check(ctx).Warnings, c.Candidates.JobWarnings())
 		cancel()
 	}
-	k := &check{Controller: c, request: r, rules: r.rulesWith(rules.Warns), now: now}
+	k := c.newCheck(r, rules.Warns, now)
 	if len(k.rules) == 0 {
 		return why
 	}
@@ -150,7 +156,9 @@ func (c *check) findRepair(ctx context.Context) bool {
 
 // schedules checks rollouts and windows.
 func (c *check) schedules(ctx context.Context) reason.List {
-	c.readTerms(ctx)
+	if c.Terms == nil {
+		_ = c.readTerms(ctx) // the grant and the brakes read the store again, and report its errors
+	}
 	binding := slices.Concat(c.request.boundBy(c.terms.binding), c.Staggered)
 	if len(binding) == 0 { // otherwise the machine has its rollout
 		binding = c.awaitsRollout(&c.terms.policy)

@@ -11,10 +11,7 @@ import (
 
 // Closed returns why the windows forbid the request now. It asks nobody, so it also works without the store.
 func (c *Controller) Closed(r *Request, now time.Time) reason.List {
-	k := &check{Controller: c, request: r, rules: r.rulesWith(rules.Obeys), now: now}
-	if c.Cache != nil {
-		k.terms = c.Cache.terms
-	}
+	k := c.newCheck(r, rules.Obeys, now)
 	return k.rules.filter(k.windows())
 }
 

@@ -2,6 +2,8 @@
 //
 // While the store is away or full, a machine that breaks cannot say so, and a restore brings back old statuses. After such a gap,
 // the store shows machines as healthy that are not, until their agents have reported again.
+//
+// A restore also outdates whatever a program remembers about keys. A [Stamp] tells it when to read them again.
 package continuity
 
 import (
@@ -11,7 +13,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/store/changes"
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 )
@@ -19,12 +20,17 @@ import (
 // minOutage keeps an election from counting as a gap.
 const minOutage = 8 * time.Second
 
+// maxWrites is the most that writes can raise the revision between two answers. A restore raises it by a billion, less the
+// writes that it loses.
+const maxWrites = 100_000_000
+
 // Tracker finds gaps in the answers that one client gets from the store. It is safe for concurrent use.
 type Tracker struct {
 	mu           sync.Mutex
 	failingSince time.Time // zero: the last request got an answer
 	isOutage     bool      // requests have been failing for minOutage
 	gapEnd       time.Time
+	restores     int // how many it has seen
 
 	cluster    uint64 // in the last answer
 	revision   int64
@@ -42,8 +48,11 @@ func (t *Tracker) Observe(sent time.Time, resp *clientv3.TxnResponse, err error)
 	case err == nil:
 		isOtherCluster := t.cluster != 0 && resp.Header.ClusterId != t.cluster
 		isRewound := sent.After(t.answeredAt) && resp.Header.Revision < t.revision
-		isRaised := t.revision != 0 && changes.IsLeap(t.revision, resp.Header.Revision)
+		isRaised := t.revision != 0 && resp.Header.Revision-t.revision > maxWrites
 		isRestored := isOtherCluster || isRewound || isRaised
+		if isRestored {
+			t.restores++
+		}
 		if t.isOutage || isRestored {
 			t.gapEnd = now
 		}

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/store/changes"
+	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 )
 
 const (
@@ -44,9 +44,11 @@ type Mirror struct {
 	config Config
 	client *clientv3.Client
 
-	feed     *feed // nil: the mirror has not started
-	triggers *changes.Tracker
+	feed     *feed     // nil: the mirror has not started
 	verified time.Time // when the copy was last known to be current
+
+	continuity continuity.Tracker
+	triggers   continuity.Stamp
 
 	cluster  uint64
 	revision int64
@@ -56,7 +58,7 @@ type Mirror struct {
 
 // New returns a mirror that starts with its first Sync. The caller stops it.
 func New(c Config) *Mirror {
-	m := &Mirror{config: c, client: clientv3.NewCtxClient(context.Background()), triggers: changes.Track(c.Triggers...)}
+	m := &Mirror{config: c, client: clientv3.NewCtxClient(context.Background())}
 	m.client.KV = clientv3.NewKVFromKVClient(server{mirror: m}, nil)
 	return m
 }
@@ -113,15 +115,21 @@ func (m *Mirror) Wait(ctx context.Context, timeout time.Duration) {
 
 // verify compares the copy with the store, and starts again unless they agree.
 func (m *Mirror) verify(ctx context.Context) error {
-	resp, err := m.config.Read(ctx, append([]clientv3.Op{changes.Newest(m.config.Keys, m.revision)}, m.triggers.Reads()...)...)
+	sent := time.Now()
+	reads := append([]clientv3.Op{continuity.Newest(m.config.Keys, m.revision)}, continuity.StampReads(m.config.Triggers...)...)
+	resp, err := m.config.Read(ctx, reads...)
+	m.continuity.Observe(sent, resp, err)
 	if err != nil {
 		m.Stop() // the store may come back with older data
 		return err
 	}
 	keys, revision := resp.Responses[0].GetResponseRange(), resp.Header.Revision
-	if changed := m.triggers.Update(resp.Header, resp.Responses[1:]); changed || revision < m.revision {
+	triggers := m.continuity.Stamp(resp.Responses[1:])
+	if !triggers.Matches(m.triggers) || revision < m.revision {
 		m.Stop()
 	}
+	m.triggers = triggers
+
 	// Other keys raise the store's revision too. A copy that has the last put, and no key too many, lacks nothing.
 	isCurrent := func() bool {
 		hasPuts := len(keys.Kvs) == 0 || keys.Kvs[0].ModRevision <= m.revision

@@ -1,7 +1,8 @@
-package changes
+package continuity
 
 import (
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -10,9 +11,11 @@ import (
 	"github.com/coordd/coordd/recipes/coordtest"
 )
 
-func TestTracker(t *testing.T) {
+func TestStamp(t *testing.T) {
 	client := coordtest.Start(t).NewClient(t)
-	tracker := Track(clientv3.OpGet("key"), clientv3.OpGet("dir/", clientv3.WithPrefix()))
+	reads := StampReads(clientv3.OpGet("key"), clientv3.OpGet("dir/", clientv3.WithPrefix()))
+	var tracker Tracker
+	var last Stamp
 	put := func(key string) clientv3.Op { return clientv3.OpPut(key, "") }
 	for _, step := range []struct {
 		name    string
@@ -20,7 +23,7 @@ func TestTracker(t *testing.T) {
 		alter   func(*pb.ResponseHeader)
 		changed bool
 	}{
-		{"the first update", nil, nil, true},
+		{"the first read", nil, nil, true},
 		{"nothing", nil, nil, false},
 		{"a new key", []clientv3.Op{put("key")}, nil, true},
 		{"another value", []clientv3.Op{put("key")}, nil, true},
@@ -31,20 +34,23 @@ func TestTracker(t *testing.T) {
 		{"a deletion of the key", []clientv3.Op{clientv3.OpDelete("key")}, nil, true},
 		{"an earlier revision", nil, func(h *pb.ResponseHeader) { h.Revision-- }, true},
 		{"nothing again", nil, nil, false},
-		{"a reset", nil, func(*pb.ResponseHeader) { tracker.Reset() }, true},
+		{"a failed read", nil, func(*pb.ResponseHeader) { last = Stamp{} }, true},
 		{"another cluster", nil, func(h *pb.ResponseHeader) { h.ClusterId++ }, true},
 		{"the first cluster", nil, nil, true},
 		{"a raised revision", nil, func(h *pb.ResponseHeader) { h.Revision += 1_000_000_000 }, true},
 	} {
 		_, err := client.Txn(t.Context()).Then(step.writes...).Commit()
 		testenv.Must(t, err)
-		resp, err := client.Txn(t.Context()).Then(tracker.Reads()...).Commit()
+		resp, err := client.Txn(t.Context()).Then(reads...).Commit()
 		testenv.Must(t, err)
 		if step.alter != nil {
 			step.alter(resp.Header)
 		}
-		if got := tracker.Update(resp.Header, resp.Responses); got != step.changed {
-			t.Errorf("after %s, Update reports a change: %t", step.name, got)
+		tracker.Observe(time.Now().Add(time.Second), resp, nil) // sent after the last answer, also by a coarse clock
+		stamp := tracker.Stamp(resp.Responses)
+		if got := !stamp.Matches(last); got != step.changed {
+			t.Errorf("after %s, the stamp shows a change: %t", step.name, got)
 		}
+		last = stamp
 	}
 }
