@@ -26,6 +26,8 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has the agent, one step of it, and what the steps of all states share. doc.go shows how the states follow each other.
+
 // Config describes an agent and its machine.
 type Config struct {
 	setup.Setup
@@ -228,14 +230,12 @@ func (a *Agent) stepOfState(ctx context.Context, now time.Time) (idle time.Durat
 		return 0, a.drain(ctx, now)
 	case Drained:
 		return 0, a.updateOrReboot(ctx, now)
-	case Updating:
-		return a.checkBeforeUpdate(ctx, now)
+	case Updating, Rebooting:
+		return a.runLastCheck(ctx, now)
 	case ClearedToUpdate:
 		return 0, a.startUpdate(ctx, now)
 	case Installing:
 		return a.followUpdate(ctx, now)
-	case Rebooting:
-		return a.checkBeforeReboot(ctx, now)
 	case ClearedToReboot:
 		return 0, a.reboot(ctx, now)
 	case Asked, Gone, ShuttingDown:
@@ -261,8 +261,7 @@ func (a *Agent) stepTimeout() time.Duration {
 	if a.participant.Follows() { // the same again: see [participant.Participant.Step]
 		d *= 2
 	}
-	switch a.State() {
-	case Draining, Updating, Rebooting, Verifying, Failed, GivingUp:
+	if a.State().isOneOf(Draining, Updating, Rebooting, Verifying, Failed, GivingUp) { // these may run hooks
 		d += handover.Timeout + a.callTimeout()
 	}
 	return d
@@ -288,6 +287,7 @@ func (a *Agent) transition(next State, now time.Time, why ...reason.Reason) {
 		return
 	}
 	a.Warn("cannot tell lock-timer@ whether jobs may begin", a.Candidates.PostponeJobs(next.postponesJobs()))
+
 	args := []any{"state", a.State().String(), "was", was.String()}
 	if a.slot() != nil {
 		args = append(args, "fence", a.slot().Fence())
@@ -299,6 +299,7 @@ func (a *Agent) transition(next State, now time.Time, why ...reason.Reason) {
 		args = append(args, "why", reason.List(why).String())
 	}
 	a.Log.Info(a.State().String(), args...)
+
 	a.Metrics.became(was, a.State(), a.slot() != nil)
 	a.since = now
 	a.why = why
@@ -325,7 +326,9 @@ func (a *Agent) current() *pipeline.Pipeline {
 	r.IsRepair = a.updater.IsRepair()
 	r.WasDrained = a.journal.Drained == a.BootID && len(a.Settings.HooksOf("before")) > 0
 	// If the hooks have only stopped a service, a package may have started it again.
-	r.IsDrained = r.WasDrained && (a.State() == Updating || a.State() == Rebooting) && !a.updater.UndrainsFirst()
+	staysDrained := a.State().isOneOf(Updating, Rebooting) && !a.updater.UndrainsFirst()
+	r.IsDrained = r.WasDrained && staysDrained
+
 	if a.Group == nil {
 		r.Way = rules.WithoutSlot
 	} else {
@@ -334,6 +337,7 @@ func (a *Agent) current() *pipeline.Pipeline {
 	r.Member, r.BootID, r.TakenBy, r.Claim = a.presence.Member, a.BootID, slots.TakenByAgent, a.journal.Claim
 	r.Reason, r.Since = a.requests.Wanted, a.requests.Since.UTC()
 	r.Kernel, r.RunningKernel, r.Distribution = a.journal.Upgrade.To.Kernel, a.Running.Kernel, a.Running.Distribution
+
 	a.pipeline.Request, a.pipeline.Admission = r, a.Admission(&a.terms)
 	if a.isManual() {
 		a.useManualRules(&a.pipeline)

@@ -10,6 +10,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// Minutes can pass between the grant of a slot and the reboot. The brakes are the quick checks with which an operator can still
+// stop the machine in that time.
+
 // stop is why an attempt to reboot must end, and the state that follows.
 type stop struct {
 	next State
@@ -24,6 +27,7 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 		return &stop{Idle, why}, nil
 	}
 
+	// Ask the store about the slot and the terms, and then about the rollouts.
 	var why reason.List
 	storeErr := a.onSlot(ctx, func(ctx context.Context) (err error) {
 		why, err = a.current().Brakes(ctx, clock())
@@ -39,7 +43,8 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 		return &stop{Idle, why}, nil
 	}
 
-	a.refresh() // the store may have taken seconds, and the other brakes work without it
+	// The other brakes work without the store. It may have taken seconds, so use the newest settings.
+	a.refresh()
 	p := a.current()
 	if why := p.Admission.Closed(&p.Request, clock()); len(why) > 0 {
 		return &stop{Idle, why}, nil

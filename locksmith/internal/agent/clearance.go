@@ -11,18 +11,35 @@ import (
 // That check takes time, so the second step checks the brakes and the slot again, and acts at once. Both steps renew the
 // handover, because the agent or a candidate may have restarted since the drain.
 
-// runLastCheck begins the first step. If the check does not pass, the machine waits for idle or has given up.
-func (a *Agent) runLastCheck(ctx context.Context, now time.Time) (passed bool, idle time.Duration, err error) {
+// runLastCheck is the first step, that of Updating and Rebooting. If the check does not pass, the machine waits or gives up.
+func (a *Agent) runLastCheck(ctx context.Context, now time.Time) (time.Duration, error) {
 	clock := setup.ClockFrom(now)
-	if !a.handOver(ctx, clock) {
-		return false, 0, ctx.Err()
+	if !a.obeyHandover(ctx, clock, a.current().HandOver(ctx)) {
+		return 0, ctx.Err()
 	}
-	return a.ready(ctx, clock())
+	if ready, idle, err := a.ready(ctx, clock()); !ready {
+		return idle, err
+	}
+
+	// Do now whatever may take time, so that nothing slow comes between the brakes and the action.
+	next := ClearedToReboot
+	switch {
+	case a.state == Updating:
+		a.updater.AfterDrain(ctx)
+		next = ClearedToUpdate
+	case a.isManual():
+		a.requests.RecordManualReboot()
+	default:
+		a.requests.RecordReboot()
+	}
+	a.silence(ctx)
+	a.transition(next, now)
+	return 0, nil
 }
 
 // confirmClearance begins the second step. It gives up the attempt if a brake or a service objects.
 func (a *Agent) confirmClearance(ctx context.Context, clock func() time.Time) (confirmed bool, err error) {
-	if !a.handOver(ctx, clock) {
+	if !a.obeyHandover(ctx, clock, a.current().HandOver(ctx)) {
 		return false, ctx.Err()
 	}
 	stopped, err := a.applyBrakes(ctx, clock)

@@ -7,8 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// The agent and the store can disagree about the machine's slot: an operator may have taken or released it, a restore may have
+// brought back an old one, or a clone of the machine may hold it. This file finds out which it is, and sets that right.
 
 // comparison is what the agent found when it last compared the machine with the store.
 type comparison struct {
@@ -68,24 +72,29 @@ func (a *Agent) compare(r *slots.Record) (do action, why string) {
 	case r == nil:
 		return noAction, ""
 	}
+
 	sameBoot := r.BootID == a.BootID
 	isBack := r.Phase == slots.Back || r.Phase == slots.Verifying
 	byAgent := r.TakenBy == slots.TakenByAgent
+	hasRebooted := !sameBoot && r.Phase == slots.Rebooting
+	awaitsChecks := isBack || hasRebooted // then the agent releases the slot, whoever has taken it
+	isAgentRestart := sameBoot && a.state == Starting
 	switch {
-	case !byAgent && !isBack && (sameBoot || r.Phase != slots.Rebooting):
+	case !byAgent && !awaitsChecks:
 		why = fmt.Sprintf("%s holds the slot of this machine: %s", r.TakenBy, r.Reason)
 	case !a.owns(r):
 		why = fmt.Sprintf("%s has the same machine id and holds a slot (a cloned machine needs its own /etc/machine-id): %s", r.Name(), r.Reason)
-	case r.StayedUp && sameBoot && a.state == Starting:
+	case r.StayedUp && isAgentRestart: // the last agent was undoing a drain
 		return resume, "only the agent was restarted"
 	case isBack, !sameBoot:
 		return verifyAndRelease, "the machine has booted"
 	case r.ByCommand && a.state != Starting, // locksmithctl reboot may be running; it calls the agent if it needs it
-		r.Claim == "" && a.state != Starting && a.state != Queued: // that of an earlier release
+		r.Claim == "" && !a.state.isOneOf(Starting, Queued): // that of an earlier release
 		why = fmt.Sprintf("another program has taken the slot of this machine: %s", r.Reason)
 	default:
 		return resume, "only the agent was restarted"
 	}
+
 	why += "; " + r.HowToRelease()
 	if a.journal.IsDrained() {
 		return undrain, why
@@ -96,24 +105,27 @@ func (a *Agent) compare(r *slots.Record) (do action, why string) {
 // find reads the slots with this machine's id and compares. If its group has none of its own, a slot
 // counts that the agent took in another group.
 func (a *Agent) find(ctx context.Context) (own *slots.Slot, do action, why string, err error) {
-	var found []*slots.Slot
-	err = a.InStore(ctx, func(ctx context.Context) error {
-		found, err = a.Group.FindAll(ctx, a.Self.ID)
-		return err
-	})
+	found, err := setup.Read(ctx, &a.Setup, func(ctx context.Context) ([]*slots.Slot, error) { return a.Group.FindAll(ctx, a.Self.ID) })
 	if err != nil {
 		return nil, noAction, "", err
 	}
 	a.foreign, a.hasNoSlot = "", len(found) == 0
 	a.participant.FindFailedRestarts(found)
+
 	do, why = a.compare(nil)
 	for _, slot := range found {
 		r := &slot.Record
 		isInGroup := r.Group == a.Group.Name()
-		switch action, because := a.compare(r); {
-		case (action == resume || action == verifyAndRelease) && (isInGroup || r.TakenBy == slots.TakenByAgent && r.Hostname != ""):
+		mayHaveMoved := r.TakenBy == slots.TakenByAgent && r.Hostname != "" // to this group, while it had the slot
+		if !isInGroup && !mayHaveMoved {
+			continue
+		}
+
+		action, because := a.compare(r)
+		if action == resume || action == verifyAndRelease {
 			return slot, action, because, nil
-		case isInGroup:
+		}
+		if isInGroup {
 			do, why = action, because
 		}
 	}
@@ -149,16 +161,17 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 		a.Log.Warn("cannot compare the machine with the store", "error", err)
 		return false, ctx.Err()
 	}
-	switch do {
-	case noAction, leaveAlone:
+
+	switch {
+	case do == noAction, do == leaveAlone:
 		return false, nil
-	case resume:
-		switch a.state {
-		case Queued: // the queue returns the slot
-			return false, nil
-		case BackingOff:
-			return false, a.releaseOld(ctx, slot, now)
-		}
+	case do == resume && a.state == Queued: // the queue returns the slot
+		return false, nil
+	case do == resume && a.state == BackingOff, // the attempt is over
+		do == verifyAndRelease && !a.journal.IsDrained(): // the machine returned long ago
+		a.Log.Info("releases an old slot; the store was restored", "fence", slot.Fence())
+		return false, slots.UnlessEnded(a.InStore(ctx, func(ctx context.Context) error { return slot.ReleaseOld(ctx, now) }))
+	case do == resume:
 		a.pipeline.Hold(slot)
 		if err := a.record(ctx, slots.Held, ""); err != nil {
 			a.pipeline.Drop()
@@ -166,11 +179,9 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 		}
 		a.begin(Holding, now, note("the store has a slot of this machine"))
 		return true, nil
-	case verifyAndRelease:
-		if !a.journal.IsDrained() { // the machine returned long ago
-			return false, a.releaseOld(ctx, slot, now)
-		}
 	}
+
+	// The machine is drained, so it must pass its checks and run its hooks.
 	if a.state == Queued {
 		if err := a.presence.LeaveQueue(ctx); err != nil {
 			return false, err
@@ -179,18 +190,14 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 	return true, a.verifyReturn(ctx, now, slot, why)
 }
 
-// releaseOld releases a slot that a restored store has brought back.
-func (a *Agent) releaseOld(ctx context.Context, slot *slots.Slot, now time.Time) error {
-	a.Log.Info("releases an old slot; the store was restored", "fence", slot.Fence())
-	return slots.UnlessEnded(a.InStore(ctx, func(ctx context.Context) error { return slot.ReleaseOld(ctx, now) }))
-}
-
 // unlessRestored returns err, unless that says that the slot of a machine which is out of service has ended, and the store has
 // never heard of that slot. Then nobody has released it: the store was restored, and the machine takes a slot again.
 func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) error {
 	if !errors.Is(err, slots.ErrNotHeld) {
 		return err
 	}
+
+	// The new slot says what the lost one said.
 	r := a.recordWithoutSlot("a restore of the store has lost its slot")
 	r.StayedUp = a.pipeline.IsUndone()
 	if a.state == Installing {
@@ -199,7 +206,7 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 	if r.StayedUp {
 		r.Undone = a.journal.Outage.Undone
 	}
-	if a.state == Failed || (r.StayedUp && a.aborted.isOverdue) {
+	if isOverdue := r.StayedUp && a.aborted.isOverdue; isOverdue || a.state == Failed {
 		r.Failed = a.why.String()
 	}
 	return a.InStore(ctx, func(ctx context.Context) error {
@@ -207,7 +214,11 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 		if err := a.pipeline.Regain(ctx, r, now); err != nil {
 			return err
 		}
-		if do, _ := a.compare(&a.slot().Record); do != verifyAndRelease && (do != resume || a.state != Installing) {
+
+		// The store may have an older slot under this ID, which need not be this machine's.
+		do, _ := a.compare(&a.slot().Record)
+		resumesUpdate := do == resume && a.state == Installing
+		if do != verifyAndRelease && !resumesUpdate {
 			a.pipeline.Drop()
 			return slots.ErrNotHeld
 		}

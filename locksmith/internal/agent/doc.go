@@ -49,7 +49,7 @@
 //   - It drains, updates or reboots a machine that serves only if the limits still leave room:
 //     see [pipeline.Pipeline.CheckRoom].
 //   - Until it has asked logind, a pause, a closed window and shutdown -c stop it: see brakes.
-//   - It never reboots as a candidate of a service that another machine could run: see handOver.
+//   - It never reboots as a candidate of a service that another machine could run: see obeyHandover.
 //   - It asks logind or systemd at most once for each attempt of a rollout: see [participant.Participant.Commit].
 //   - It drains a machine for an update only if the update is prepared: see [updater.Updater.WhyUnprepared].
 //   - Nothing ends the state Installing while the unit of the update runs: see awaitUpdate.
@@ -62,5 +62,16 @@
 //     the record says that the machine reboots.
 //   - The agent may crash between any two writes: the next agent continues.
 //
-// The states take the steps of packages pipeline and updater. The other parts of [Agent] each own what they know.
+// # Terms
+//
+//   - An attempt lasts from the grant of a slot until the machine goes down or gives up.
+//   - The drain hands over the machine's services and runs the hooks before a reboot. The hooks after a reboot undrain it.
+//   - A machine is touched once the drain may have taken it out of service. It then keeps its slot until it is healthy.
+//   - The brakes are the quick checks with which an operator stops an attempt: see brakes.go.
+//   - The journal is the agent's file in the state directory. It has what the next agent needs after a crash or a boot.
+//   - A claim is a random name for one request for a slot. By it, a machine tells its own slot from that of a clone.
+//   - The placeholder is a shutdown that is scheduled far in the future, so that shutdown -c has something to cancel.
+//
+// [Agent.Step] shows what happens in each step. The states use packages pipeline and updater, and the other parts of [Agent]
+// each own what they know.
 package agent

@@ -19,6 +19,9 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
+// This file has the way back when an attempt ends without a reboot: GivingUp and BackingOff. The drain may have taken the
+// machine out of service, so it releases its slot only when it serves again.
+
 // aborted is the data of GivingUp, and of the BackingOff that follows.
 type aborted struct {
 	why       reason.List // the machine stays up
@@ -52,7 +55,7 @@ func (a *Agent) abortRefused(now time.Time, err error) {
 
 // abortBlocked ends the attempt because a blocker objects. A service that needs the machine is no fault of the drain.
 func (a *Agent) abortBlocked(now time.Time, why reason.List) {
-	isDrained := a.State() == Updating || a.State() == Rebooting
+	isDrained := a.State().isOneOf(Updating, Rebooting)
 	if isDrained {
 		a.Metrics.reboots.WithLabelValues("refused").Inc()
 	}
@@ -69,23 +72,18 @@ func (a *Agent) abortBlocked(now time.Time, why reason.List) {
 	a.abort(now, BackingOff, why...)
 }
 
-// abortIfLost ends the attempt if err says that the grant has ended, or that the store has no space for
-// the next phase. It returns every other error.
-func (a *Agent) abortIfLost(now time.Time, err error) error {
-	if errors.Is(err, slots.ErrNotHeld) || coordv1.LacksSpace(err) {
-		a.abort(now, BackingOff, reason.Of(err, reason.SlotLost))
-		return nil
-	}
-	return err
-}
-
-// abortIfRefused is abortIfLost that also ends the attempt if the rules of the slots refuse its next step.
+// abortIfRefused ends the attempt if err says that the rules refuse its next step, that the grant has ended, or that the
+// store has no space for the next phase. It returns every other error.
 func (a *Agent) abortIfRefused(now time.Time, err error) error {
-	if refused, ok := errors.AsType[*slots.RefusedError](err); ok {
+	switch refused, isRefused := errors.AsType[*slots.RefusedError](err); {
+	case isRefused:
 		a.abort(now, Idle, refused.Reason())
-		return nil
+	case errors.Is(err, slots.ErrNotHeld), coordv1.LacksSpace(err):
+		a.abort(now, BackingOff, reason.Of(err, reason.SlotLost))
+	default:
+		return err
 	}
-	return a.abortIfLost(now, err)
+	return nil
 }
 
 // unlessFull returns the error of a write, or nil if the store has no space for it. It is for writes that must not
@@ -113,6 +111,7 @@ func (a *Agent) undrain(ctx context.Context) error {
 // giveUp is the step of GivingUp. A machine whose drain has begun keeps its slot until the programs after a reboot have run
 // and its checks pass. After the deadline of the checks it has failed.
 func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error) {
+	// Take back the announcement of the reboot.
 	if err := a.notice.Unwarn(ctx); err != nil {
 		return 0, err
 	}
@@ -121,6 +120,8 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	}
 	a.journal.ForgetReboot()
+
+	// Put the machine back into service. A failed update needs an operator, and is verified like a return.
 	clock := setup.ClockFrom(now)
 	if err := a.undoDrain(ctx, now); err != nil {
 		if a.updater.IsUnverified() {
@@ -132,6 +133,8 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	if a.updater.Phase() == journal.UpdateFailed {
 		return 0, a.verifyUpdate(ctx, now)
 	}
+
+	// Wait until a machine whose drain has begun is healthy.
 	if a.pipeline.IsTouched() {
 		result, err := a.pipeline.Verify(ctx, a.checks(now), clock())
 		if err != nil {
@@ -144,13 +147,11 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 			return idle, err
 		}
 	}
+
 	if err := slots.UnlessEnded(a.releaseUnused(ctx, now)); err != nil {
 		return 0, err
 	}
-	a.pipeline.Reset()
-	a.journal.SetOutage(journal.Outage{})
-	a.updater.Finish(ctx, now)
-	a.unsilence(ctx, true)
+	a.endOutage(ctx, now)
 	a.transition(a.aborted.next, now, a.aborted.why...)
 	return 0, nil
 }
@@ -165,12 +166,15 @@ func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 	if a.hasBorrowedSlot() {
 		return errors.Join(hookErr, a.returnBorrowedSlot(ctx))
 	}
-	if deadline := a.Settings.Health.Deadline; hookErr != nil && deadline > 0 && now.Sub(a.since) >= deadline {
+
+	deadline := a.Settings.Health.Deadline
+	if isOverdue := deadline > 0 && now.Sub(a.since) >= deadline; isOverdue && hookErr != nil {
 		a.Warn("cannot record the failure", a.recordFailure(ctx, now, "the drain cannot be undone: "+hookErr.Error()))
 	}
 	if !a.pipeline.IsTouched() {
 		return hookErr
 	}
+
 	err := a.unlessFull(a.InStore(ctx, func(ctx context.Context) error {
 		return a.pipeline.Undo(ctx, a.aborted.why.String(), a.journal.Outage.Undone)
 	}))
@@ -184,6 +188,8 @@ func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 // staysDown keeps the slot of a machine that is not healthy after an undone drain.
 func (a *Agent) staysDown(ctx context.Context, result health.Result, now time.Time) (time.Duration, error) {
 	a.waits(append(slices.Clone(a.aborted.why), result.Why)...)
+
+	// After the deadline, the update or the attempt has failed.
 	if result.State == health.Overdue && a.updater.IsUnverified() {
 		a.updater.Fail(result.Failure+"; it has not rebooted: "+a.aborted.why.String(), now)
 		return 0, nil
@@ -196,7 +202,10 @@ func (a *Agent) staysDown(ctx context.Context, result health.Result, now time.Ti
 		a.unsilence(ctx, false)
 		a.Metrics.reboots.WithLabelValues("failed").Inc()
 	}
-	if result.Why.Code == reason.Unhealthy && !now.Before(a.aborted.retryAt) && !a.aborted.why.Has(reason.Moved) {
+
+	// A reboot may be what the machine needs, but not in a group that it has left.
+	mayRetry := !now.Before(a.aborted.retryAt) && !a.aborted.why.Has(reason.Moved)
+	if result.Why.Code == reason.Unhealthy && mayRetry {
 		a.aborted.retryAt = now.Add(a.Settings.Poll)
 		if _, err := a.tryAgain(ctx, now); a.state != GivingUp || err != nil {
 			return 0, err
@@ -206,7 +215,7 @@ func (a *Agent) staysDown(ctx context.Context, result health.Result, now time.Ti
 }
 
 // tryAgain begins another attempt for a machine that is still out of service, or returns what forbids that.
-// Often only the boot starts what the drain has stopped, and only another update mends the last one.
+// Often only the boot starts what the drain has stopped, and only another update repairs the last one.
 func (a *Agent) tryAgain(ctx context.Context, now time.Time) (reason.List, error) {
 	if next, why, err := a.check(ctx, now); err != nil || next != Queued {
 		return why, err
@@ -270,7 +279,9 @@ func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
 	if err := a.staysUp(ctx); err != nil { // the programs after the reboot have taken time
 		return err
 	}
-	if a.aborted.why.Has(reason.DrainFailed, reason.DrainLoop) || (a.aborted.byLogind && len(a.notice.Cancellation(now)) == 0) {
+
+	isRefused := a.aborted.byLogind && len(a.notice.Cancellation(now)) == 0 // an operator's cancellation is no failure
+	if isRefused || a.aborted.why.Has(reason.DrainFailed, reason.DrainLoop) {
 		if err := a.unlessFull(a.recordFailure(ctx, now, a.aborted.why.String())); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/manual"
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
@@ -36,17 +37,20 @@ const manualSlack = 10 * time.Minute
 
 // isManual reports whether the machine is on its way down for a command.
 func (a *Agent) isManual() bool {
-	return a.attempt.manual != nil && slices.Contains([]State{Holding, Draining, Rebooting, Asked, Gone}, a.State())
+	return a.attempt.manual != nil && a.State().isOneOf(Holding, Draining, Rebooting, Asked, Gone)
 }
 
+// hasBorrowedSlot reports whether the attempt uses a slot that is not the agent's.
 func (a *Agent) hasBorrowedSlot() bool {
 	return a.slot() != nil && a.attempt.manual != nil && a.attempt.manual.isBorrowed
 }
 
 // answerCall accepts or ends a pending call. isAccepted is true if the attempt has begun.
 func (a *Agent) answerCall(ctx context.Context, call *manual.Call, now time.Time) (isAccepted bool, err error) {
+	hasKeptSlot := a.slot() != nil && a.pipeline.IsUndone()
+	mayTryAgain := hasKeptSlot && !a.updater.IsUnverified()
 	switch {
-	case a.state == GivingUp && a.slot() != nil && a.pipeline.IsUndone() && !a.updater.IsUnverified():
+	case a.state == GivingUp && mayTryAgain:
 		// The machine has kept its slot. Often only a boot starts what the drain has stopped.
 	case a.state == Rechecking, a.state == GivingUp, a.isManual(): // these usually end soon
 		return false, nil
@@ -92,7 +96,7 @@ func (a *Agent) answerCall(ctx context.Context, call *manual.Call, now time.Time
 
 // slotOfCall returns the slot that a call names, or nil for a machine that reboots without slots. It returns
 // [slots.ErrNotHeld] unless that is the machine's slot in the agent's group.
-func (a *Agent) slotOfCall(ctx context.Context, call *manual.Call, now time.Time) (slot *slots.Slot, err error) {
+func (a *Agent) slotOfCall(ctx context.Context, call *manual.Call, now time.Time) (*slots.Slot, error) {
 	if a.Group == nil {
 		return nil, nil
 	}
@@ -100,30 +104,33 @@ func (a *Agent) slotOfCall(ctx context.Context, call *manual.Call, now time.Time
 		return nil, err
 	}
 
-	err = a.InStore(ctx, func(ctx context.Context) error {
-		if slot, err = a.Group.Find(ctx, a.Self.ID); err != nil {
-			return err
+	return setup.Read(ctx, &a.Setup, func(ctx context.Context) (*slots.Slot, error) {
+		slot, err := a.Group.Find(ctx, a.Self.ID)
+		switch {
+		case err != nil:
+			return nil, err
+		case slot.Fence() != call.Fence, !slot.Record.Since.Equal(call.Since):
+			return nil, slots.ErrNotHeld
+		case slot.Record.Phase == slots.Rebooting && a.slot() == nil: // an earlier command has had no clear answer from logind
+			return slot, slot.SetPhase(ctx, slots.Held, a.BootID, "")
 		}
-		if slot.Fence() != call.Fence || !slot.Record.Since.Equal(call.Since) {
-			return slots.ErrNotHeld
-		}
-		if slot.Record.Phase == slots.Rebooting && a.slot() == nil { // an earlier command has had no clear answer from logind
-			return slot.SetPhase(ctx, slots.Held, a.BootID, "")
-		}
-		return nil
+		return slot, nil
 	})
-	return slot, err
 }
 
 // beginManual begins the attempt for an accepted call. In Holding, the call takes over the attempt of another request.
 func (a *Agent) beginManual(call *manual.Call, slot *slots.Slot, now time.Time) {
 	const warnings = 2 // users may also log in during the drain
 	m := &manualReboot{
-		Call:       call,
-		deadline:   now.Add(warnings*a.Settings.Blockers.Users.Grace + a.callTimeout() + manualSlack),
-		wanted:     a.requests.Wanted,
-		isBorrowed: slot != nil && a.slot() == nil && slot.Record.TakenBy != slots.TakenByAgent,
+		Call:     call,
+		deadline: now.Add(warnings*a.Settings.Blockers.Users.Grace + a.callTimeout() + manualSlack),
+		wanted:   a.requests.Wanted,
 	}
+	if slot != nil && a.slot() == nil { // the command has brought the slot
+		m.isBorrowed = slot.Record.TakenBy != slots.TakenByAgent
+	}
+
+	// The call replaces whatever the machine was waiting for.
 	a.Log.Info("a command asks for the reboot", "reason", call.Reason)
 	a.requests.SetManual(call.Reason, now)
 	a.participant.ForgetRequests()
@@ -182,15 +189,6 @@ func (a *Agent) whyWithdrawn(now time.Time) reason.List {
 		return progress.Why
 	}
 	return nil
-}
-
-// commitManual is the last brake of a manual reboot. If it reports false, the attempt has ended.
-func (a *Agent) commitManual(now time.Time) bool {
-	if !a.isManual() || a.attempt.manual.Commit() {
-		return true
-	}
-	a.abort(now, Idle, a.attempt.manual.Progress().Why...)
-	return false
 }
 
 // reportToCommand tells the command what the last step has led to.

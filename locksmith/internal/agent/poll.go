@@ -70,12 +70,15 @@ func (a *Agent) poll(ctx context.Context, now time.Time) {
 	if err == nil && !withRollouts {
 		seen.rollouts = p.last.rollouts
 	}
-	if !seen.terms.Matches(p.last.terms) || p.terms == nil {
-		p.terms, err = a.readTerms(ctx, err)
+
+	// Fetch the terms of the group only if they have changed.
+	if !seen.terms.Matches(p.last.terms) {
+		p.terms = nil
 	}
-	if ctx.Err() == nil {
-		a.Warn("cannot read the policy", err)
+	if err == nil && p.terms == nil {
+		p.terms, err = a.canary.ReadTerms(ctx)
 	}
+	a.WarnUnlessEnded(ctx, "cannot read the policy", err)
 
 	// The slots of restarts are in other groups, so a file on the machine tells when to look for them.
 	keptRestart := a.participant.LastKeptRestart()
@@ -89,6 +92,7 @@ func (a *Agent) poll(ctx context.Context, now time.Time) {
 		a.hasTerms = false
 	}
 
+	// Hand out the result.
 	a.terms.SetGroup(p.terms)
 	a.canary.SetTerms(p.terms)
 	a.participant.SetTerms(p.terms)
@@ -143,14 +147,6 @@ func (a *Agent) readView(ctx context.Context, withStatus bool) (seen view, err e
 		return nil
 	})
 	return seen, err
-}
-
-// readTerms fetches the terms of the group. It does not ask a store that has just failed to answer the poll.
-func (a *Agent) readTerms(ctx context.Context, pollErr error) (*slots.Terms, error) {
-	if pollErr != nil {
-		return nil, pollErr
-	}
-	return a.canary.ReadTerms(ctx)
 }
 
 // mayDeferNews reports whether the next full poll is soon enough to learn that a rollout has changed. It is not for a machine with

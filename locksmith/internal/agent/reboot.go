@@ -14,6 +14,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has the way down, from the grant of the slot to the request to logind: Holding, Draining, Rebooting and Gone.
+// clearance.go has the last check before that request, and update.go the update that may come before it.
+
 // attempt is the data of the states from Holding to the reboot.
 type attempt struct {
 	doubtSince   time.Time   // since when the brakes give no answer
@@ -30,8 +33,10 @@ func (a *Agent) begin(at State, now time.Time, why ...reason.Reason) {
 	if at != Holding && !a.journal.IsDrained() {
 		a.journal.SetDrained(a.BootID)
 	}
-	// Agents of earlier releases record no outage.
-	if a.journal.Outage.BootID == a.BootID || at != Holding && len(a.Settings.HooksOf("before")) > 0 {
+
+	// Hooks may have taken the machine out of service, even if the journal has no record of that.
+	mayHaveRunHooks := at != Holding && len(a.Settings.HooksOf("before")) > 0
+	if a.journal.Outage.BootID == a.BootID || mayHaveRunHooks {
 		a.touch()
 	}
 	a.transition(at, now, why...)
@@ -59,6 +64,8 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 		a.abort(now, Idle, why...)
 		return false, 0, nil
 	}
+
+	// Check the request and all rules again. If nothing objects, ask the brakes, and warn the users who are logged in.
 	clock := setup.ClockFrom(now)
 	a.notice.SetPlaceholder(ctx)
 	next, why, err := a.check(ctx, now)
@@ -73,19 +80,21 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 		why, idle = a.notice.WarnUsers(ctx, a.requests.Wanted, a.operator(), clock()) // their time begins after the checks above
 		next, err = Blocked, ctx.Err()
 	}
+
+	isLocked := a.hasBorrowedSlot() && a.slot().Record.TakenBy == slots.TakenByOperator
 	switch {
 	case err != nil:
 		return false, 0, err
-	case len(why) == 0 && a.hasBorrowedSlot() && a.slot().Record.TakenBy == slots.TakenByOperator:
-		return true, 0, nil // the caller of lock may have drained the machine
-	case len(why) == 0:
+	case len(why) == 0 && isLocked: // the caller of lock may have drained the machine
+		return true, 0, nil
+	case len(why) == 0: // another machine may have gone down since the grant
 		err := a.withChecks(clock()).CheckRoom(ctx)
 		return err == nil, 0, a.abortIfRefused(now, err)
-	case idle > 0:
+	case idle > 0: // the users have time left
 		a.waits(why...)
 	case next == Blocked && !why.Has(reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout, reason.Preparing, reason.PrepareFailed):
 		a.abortBlocked(now, why)
-	default:
+	default: // the request has ended, or must wait for its window or its rollout
 		a.abort(now, Idle, why...)
 	}
 	return false, min(idle, a.Settings.Poll), nil
@@ -105,6 +114,7 @@ func (a *Agent) advance(ctx context.Context, now time.Time, next State, phase sl
 	return nil
 }
 
+// hold is the step of Holding.
 func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) {
 	if a.updater.NeedsRecheck(a.since, now) {
 		a.updater.BeginRecheck(now)
@@ -126,9 +136,15 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	a.notice.SetPlaceholder(ctx)
 	a.updater.BeforeDrain(ctx)
 	a.silence(ctx)
-	if !a.beginDrain(ctx, clock) {
+	isHandedOver, err := a.recordAndHandOver(ctx, clock)
+	if err != nil && ctx.Err() == nil {
+		a.abort(clock(), BackingOff, reason.New(reason.ActionFailed, "cannot record the running services: "+err.Error()))
+	}
+	if err != nil || !isHandedOver {
 		return ctx.Err()
 	}
+
+	// The journal comes first, so that the next agent undrains the machine if this one crashes in a hook.
 	a.journal.SetDrained(a.BootID)
 	stop := a.runBefore(ctx, clock)
 	if ctx.Err() != nil {
@@ -142,16 +158,8 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	return a.updateOrReboot(ctx, clock())
 }
 
-// beginDrain records the daemons, and hands over the elected services. If it reports false, the attempt has ended.
-func (a *Agent) beginDrain(ctx context.Context, clock func() time.Time) bool {
-	isHandedOver, err := a.recordAndHandOver(ctx, clock)
-	if err != nil && ctx.Err() == nil {
-		a.abort(clock(), BackingOff, reason.New(reason.ActionFailed, "cannot record the running services: "+err.Error()))
-	}
-	return isHandedOver && err == nil
-}
-
-// recordAndHandOver records first, because the handover can make clients crash.
+// recordAndHandOver records the running daemons, and hands over the elected services. It records first, because the handover
+// can make clients crash. If a service refuses, the attempt has ended.
 func (a *Agent) recordAndHandOver(ctx context.Context, clock func() time.Time) (isHandedOver bool, _ error) {
 	began := clock()
 	forUpdate, err := a.updater.RecordDaemons(ctx, began)
@@ -191,11 +199,7 @@ func (a *Agent) beginRebooting(ctx context.Context, clock func() time.Time) erro
 	return a.advance(ctx, clock(), Rebooting, slots.Rebooting)
 }
 
-// handOver reports whether the machine has withdrawn from its services. If one refuses, it gives up the attempt.
-func (a *Agent) handOver(ctx context.Context, clock func() time.Time) bool {
-	return a.obeyHandover(ctx, clock, a.current().HandOver(ctx))
-}
-
+// obeyHandover reports whether the machine has withdrawn from its elected services. If one refuses, it gives up the attempt.
 func (a *Agent) obeyHandover(ctx context.Context, clock func() time.Time, verdict handover.Verdict) bool {
 	if ctx.Err() != nil {
 		return false
@@ -209,6 +213,7 @@ func (a *Agent) obeyHandover(ctx context.Context, clock func() time.Time, verdic
 		a.abortBlocked(clock(), verdict.Refusals)
 		return false
 	}
+
 	for _, warning := range verdict.Warnings {
 		if !slices.Contains(a.attempt.soleServices, warning) {
 			a.Log.Warn(warning.String())
@@ -229,42 +234,29 @@ func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop)
 		a.touch()
 		return nil
 	})
-	if s == nil && err != nil && ctx.Err() == nil {
-		why := reason.Of(err, reason.DrainFailed)
-		a.participant.Fail(why, clock())
-		a.Metrics.reboots.WithLabelValues("refused").Inc()
-		return &stop{BackingOff, reason.List{why}}
+	if hasFailed := err != nil && ctx.Err() == nil; s != nil || !hasFailed {
+		return s
 	}
-	return s
-}
 
-// checkBeforeReboot is the step of Rebooting.
-func (a *Agent) checkBeforeReboot(ctx context.Context, now time.Time) (time.Duration, error) {
-	passed, idle, err := a.runLastCheck(ctx, now)
-	if !passed {
-		return idle, err
-	}
-	if a.isManual() {
-		a.requests.RecordManualReboot()
-	} else {
-		a.requests.RecordReboot()
-	}
-	a.silence(ctx)
-	a.transition(ClearedToReboot, now)
-	return 0, nil
+	why := reason.Of(err, reason.DrainFailed)
+	a.participant.Fail(why, clock())
+	a.Metrics.reboots.WithLabelValues("refused").Inc()
+	return &stop{BackingOff, reason.List{why}}
 }
 
 // reboot is the step of ClearedToReboot.
 func (a *Agent) reboot(ctx context.Context, now time.Time) error {
 	defer a.revokeClearance(now)
 	clock := setup.ClockFrom(now)
-	confirmed, err := a.confirmClearance(ctx, clock)
-	if !confirmed {
+	if confirmed, err := a.confirmClearance(ctx, clock); !confirmed {
 		return err
 	}
+
+	// The command and the rollouts commit to the reboot, so that neither asks for it a second time.
 	now = clock()
 	a.notice.RemovePlaceholder(ctx)
-	if !a.commitManual(now) {
+	if a.isManual() && !a.attempt.manual.Commit() {
+		a.abort(now, Idle, a.attempt.manual.Progress().Why...)
 		return nil
 	}
 	if err := a.participant.Commit(now); err != nil {
@@ -314,7 +306,7 @@ func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error
 		return askedPoll, nil
 	case down, a.state == Asked && now.Sub(a.since) < uncertainTimeout:
 		return askedPoll, nil
-	case a.state == Gone:
+	case a.state == Gone: // logind does not know of the shutdown, so no cancellation would show
 		a.over = true
 	case a.state == ShuttingDown:
 		a.abortRefused(now, bus.ErrCancelled)

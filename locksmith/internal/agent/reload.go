@@ -51,8 +51,10 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 	if a.Machine != checkedMachine { // the new settings may have other blockers
 		a.revokeClearance(now)
 	}
+
 	isOff := next.Settings.Strategy == config.StrategyOff
-	isElsewhere := isOff || next.Group != a.Group || next.Self.ID != a.Self.ID
+	hasOtherKeys := next.Group != a.Group || next.Self.ID != a.Self.ID
+	isElsewhere := isOff || hasOtherKeys
 	if !isElsewhere && reflect.DeepEqual(next.Self, a.Self) {
 		a.participant.AllowRestarts()
 		return false
@@ -60,13 +62,15 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 	if !a.participant.StopRestart() { // it has its own slot
 		return false
 	}
-	switch a.state {
-	case Starting, Idle, Closed, Blocked, Queued, BackingOff:
-		a.leave(ctx, now)
-		a.moveTo(next)
+
+	// A machine that only waits can move at once.
+	if a.state == Starting || a.state.isWithoutSlot() {
+		a.moveTo(ctx, next, now)
 		a.over = isOff
 		return true
 	}
+
+	// Any other machine stays where it is, unless the new settings lead to the same slot.
 	if !isElsewhere {
 		if a.slot() == nil { // a failed canary that was unlocked gets its later stage now: it may never be idle
 			a.Self.Stage, a.Self.Priority, a.Self.Zone = next.Self.Stage, next.Self.Priority, next.Self.Zone
@@ -80,8 +84,9 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 		a.useStoreOf(next)
 		return true
 	}
-	switch a.state {
-	case Holding, Draining, Drained, Updating, ClearedToUpdate, Rebooting, ClearedToReboot:
+
+	// An attempt that can still be stopped ends, so that the machine can move soon.
+	if a.state.isOneOf(Holding, Draining, Drained, Updating, ClearedToUpdate, Rebooting, ClearedToReboot) {
 		a.abort(now, Idle, errMoved)
 	}
 	a.Notes = append(slices.Clone(a.Notes), errMoved.Error()+"; that applies when this reboot is over")
@@ -91,29 +96,35 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 // sameSlot returns the machine's slot if the new settings lead to it too, as after a change of the endpoints or of the
 // password. The old ones may never work again.
 func (a *Agent) sameSlot(ctx context.Context, next *Config) *slots.Slot {
-	if a.slot() == nil || next.Group == nil || next.Group.Name() != a.Group.Name() || next.Self.ID != a.Self.ID {
+	held := a.slot()
+	if held == nil || next.Group == nil {
 		return nil
 	}
+	if next.Group.Name() != a.Group.Name() || next.Self.ID != a.Self.ID {
+		return nil
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
 	defer cancel()
 	slot, err := next.Group.Find(ctx, a.Self.ID)
-	if err != nil || slot.Fence() != a.slot().Fence() || slot.Record.Claim != a.slot().Record.Claim || !slot.Record.Since.Equal(a.slot().Record.Since) {
+	if err != nil || slot.Fence() != held.Fence() {
+		return nil
+	}
+	if slot.Record.Claim != held.Record.Claim || !slot.Record.Since.Equal(held.Record.Since) { // another store can have the same fence
 		return nil
 	}
 	return slot
 }
 
-// leave ends the machine's session in its group. It does not wait for a store that is gone: that may be why the
-// settings have changed.
-func (a *Agent) leave(ctx context.Context, now time.Time) {
+// moveTo ends the machine's session in its group, and takes over its new place. It does not wait for a store that is gone:
+// that may be why the settings have changed.
+func (a *Agent) moveTo(ctx context.Context, next *Config, now time.Time) {
 	if a.state == Queued {
 		a.Warn("cannot leave the queue; the entry ends with its lease", a.presence.LeaveQueue(ctx))
 		a.transition(Idle, now, note("the settings have changed"))
 	}
 	a.presence.Close()
-}
 
-func (a *Agent) moveTo(next *Config) {
 	a.Self, a.Log = next.Self, next.Log
 	a.useStoreOf(next)
 	a.expireComparison()
@@ -121,6 +132,7 @@ func (a *Agent) moveTo(next *Config) {
 	a.presence.DoubtMember()
 }
 
+// useStoreOf makes all parts use the client of the new settings.
 func (a *Agent) useStoreOf(next *Config) {
 	a.Group, a.Rollouts, a.participant.Units = next.Group, next.Rollouts, next.Units
 	a.presence.Join(a.foreignInQueue)

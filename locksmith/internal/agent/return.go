@@ -12,6 +12,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has the way back into service after a reboot or an update: Verifying and Failed. The machine keeps its slot until
+// it is healthy, so that a bad kernel or package stops at the first machines.
+
 // arrival is the data of Verifying and Failed.
 type arrival struct {
 	hasRebooted bool
@@ -52,20 +55,21 @@ func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, w
 		uptime, err = a.Machine.Uptime(ctx)
 		a.Warn("cannot find out when the machine booted; health.deadline counts from now", err)
 	}
+
+	wasDrainedBeforeBoot := a.journal.IsDrained() && a.journal.Drained != a.BootID
 	a.arrival = arrival{
-		hasRebooted: (a.journal.IsDrained() && a.journal.Drained != a.BootID) || a.journal.Upgrade.IsDone(a.BootID),
+		hasRebooted: wasDrainedBeforeBoot || a.journal.Upgrade.IsDone(a.BootID),
 		fellBack:    a.journal.Upgrade.Missed(a.BootID, a.Running),
 	}
 	if a.arrival.hasRebooted {
 		a.Metrics.wants(false) // the reboot has completed the request
 	}
-	event := "the boot"
-	since := now.Add(-uptime)
+
 	if a.updater.BeganInThisBoot() {
-		event = "the update"
-		since = a.updater.EndedAt()
+		a.pipeline.BeginVerifying("the update", a.updater.EndedAt(), next == Failed)
+	} else {
+		a.pipeline.BeginVerifying("the boot", now.Add(-uptime), next == Failed)
 	}
-	a.pipeline.BeginVerifying(event, since, next == Failed)
 	a.transition(next, now, note(why))
 }
 
@@ -77,6 +81,8 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		a.journal.Failed = a.BootID
 		a.journal.Save()
 	}
+
+	// Bring the slot up to date. If an operator has released it, the checks go on without it.
 	if a.bootCheck.LacksSlot() {
 		a.Warn("cannot take a slot for this unhealthy machine", a.takeLackingSlot(ctx, now))
 	}
@@ -94,20 +100,33 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		return 0, err
 	}
 	a.requests.ReviewMeanwhile(ctx, now)
-	repairWaits, err := a.repair(ctx, now)
-	if a.state == Holding || err != nil {
-		return 0, err
+
+	// A machine that has failed after an update may begin the next one, as its repair.
+	var repairWaits reason.List
+	if a.state == Failed && a.updater.IsRetryDue(now) {
+		if repairWaits, err = a.tryAgain(ctx, now); a.state == Holding || err != nil {
+			return 0, err
+		}
 	}
+
+	// No health check ends the failure of an update, or a boot into the old release.
 	a.updater.FailIfRolledBack(ctx, now)
 	a.reviewFailure(ctx, now)
-	if why := a.unaccepted(); len(why) > 0 { // no health check ends that
+	if why := a.unaccepted(); len(why) > 0 {
 		if a.state == Verifying {
 			return 0, a.fail(ctx, now, why...)
 		}
 		a.waits(append(repairWaits, why...)...)
 		return a.Settings.Poll, nil
 	}
+	return a.awaitHealth(ctx, now, repairWaits)
+}
+
+// awaitHealth runs the checks once. The machine then releases its slot, fails, or goes on waiting.
+func (a *Agent) awaitHealth(ctx context.Context, now time.Time, repairWaits reason.List) (time.Duration, error) {
 	result, err := a.pipeline.Verify(ctx, a.checks(now), now)
+	failsNow := result.State == health.Overdue && a.state == Verifying
+	isUpdateToBlame := a.updater.IsUnverified() && !a.isFailureAccepted()
 	switch {
 	case err != nil:
 		return 0, err
@@ -116,25 +135,29 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 			return idle, err
 		}
 		return 0, a.release(ctx, now)
-	case result.State == health.Overdue && a.state == Verifying && a.updater.IsUnverified() && !a.isFailureAccepted():
+	case failsNow && isUpdateToBlame: // the next step fails with the update
 		a.updater.Fail(result.Failure, now)
 		return 0, nil
-	case result.State == health.Overdue && a.state == Verifying:
+	case failsNow:
 		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
 	}
-	isUnderForeignSlot := a.foreign != "" && a.bootCheck.LacksSlot()
-	if isUnderForeignSlot && result.Why.Code == reason.Unhealthy { // so it still counts as down when that slot ends
+
+	// A machine under the slot of another program must still count as down when that slot ends.
+	isUnhealthy := result.Why.Code == reason.Unhealthy
+	if isUnderForeignSlot := a.foreign != "" && a.bootCheck.LacksSlot(); isUnderForeignSlot && isUnhealthy {
 		a.journal.SetUnhealthy(result.Why)
 	}
+
 	why := append(reason.List{result.Why}, repairWaits...)
-	if a.state == Failed && a.awaitsUndrain() && result.Why.Code == reason.Unhealthy {
+	if a.state == Verifying {
+		a.waits(why...)
+		return min(healthPoll, a.Settings.Poll), nil
+	}
+	if isUnhealthy && a.awaitsUndrain() {
 		why = append(why, note("the machine stays drained until its checks pass, and then the hooks after the reboot succeed"))
 	}
 	a.waits(why...)
-	if a.state == Failed {
-		return a.Settings.Poll, nil
-	}
-	return min(healthPoll, a.Settings.Poll), nil
+	return a.Settings.Poll, nil
 }
 
 // takeLackingSlot gives an unhealthy machine the slot that it could not take when it booted, as when another program had it.
@@ -144,8 +167,7 @@ func (a *Agent) takeLackingSlot(ctx context.Context, now time.Time) error {
 	case a.state == Failed:
 		return a.takeFailedSlot(ctx, now, a.why.String())
 	case a.bootCheck.HasLostUnit(): // whatever the policy
-		r := a.recordWithoutSlot("a boot without a slot has lost a unit")
-		return a.unlessFull(a.InStore(ctx, func(ctx context.Context) error { return a.recordDown(ctx, r, now) }))
+		return a.recordDown(ctx, a.recordWithoutSlot("a boot without a slot has lost a unit"), now)
 	case a.why.Has(reason.Unhealthy):
 		return a.noteBootWithoutSlot(ctx, now)
 	}
@@ -221,6 +243,7 @@ func (a *Agent) unaccepted() reason.List {
 	return nil
 }
 
+// whyFellBack says that the machine runs the old release, and how an operator accepts that.
 func (a *Agent) whyFellBack() reason.Reason {
 	why := a.arrival.fellBack
 	if a.Group != nil {
@@ -233,6 +256,7 @@ func (a *Agent) whyFellBack() reason.Reason {
 	return reason.New(reason.OldRelease, why)
 }
 
+// recordFailure marks the slot as failed, which counts for the circuit breaker.
 func (a *Agent) recordFailure(ctx context.Context, now time.Time, why string) error {
 	return slots.UnlessEnded(a.onSlot(ctx, func(ctx context.Context) error { return a.pipeline.Fail(ctx, why, now) }))
 }
@@ -250,15 +274,16 @@ func (a *Agent) isFailureAccepted() bool {
 func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) error {
 	r := a.recordWithoutSlot("a reboot or an update without a slot has failed")
 	r.Failed = why
-	return a.unlessFull(a.InStore(ctx, func(ctx context.Context) error { return a.recordDown(ctx, r, now) }))
+	return a.recordDown(ctx, r, now)
 }
 
 // hasChanged reports whether the checks follow a reboot or an update, and not only an outage of the agent.
 func (a *Agent) hasChanged() bool { return a.arrival.hasRebooted || a.updater.IsUnverified() }
 
+// fail enters Failed. The store records the failure in the slot, which the machine takes now if it has none.
 func (a *Agent) fail(ctx context.Context, now time.Time, why ...reason.Reason) error {
 	record := a.recordFailure
-	if a.slot() == nil && a.hasChanged() && !a.isFailureAccepted() {
+	if needsSlot := a.slot() == nil && a.hasChanged(); needsSlot && !a.isFailureAccepted() {
 		record = a.takeFailedSlot
 	}
 	if err := record(ctx, now, reason.List(why).String()); err != nil {
@@ -275,7 +300,8 @@ func (a *Agent) fail(ctx context.Context, now time.Time, why ...reason.Reason) e
 // release records that the machine is back, and releases its slot. After a failed return, the
 // failure still counts.
 func (a *Agent) release(ctx context.Context, now time.Time) error {
-	isBack := (a.slot() != nil || a.arrival.hasRebooted) && !a.updater.BeganInThisBoot()
+	wasDown := a.slot() != nil || a.arrival.hasRebooted
+	isBack := wasDown && !a.updater.BeganInThisBoot()
 	err := a.InStore(ctx, func(ctx context.Context) error {
 		if a.slot() == nil && a.hasChanged() {
 			return a.unlessFull(a.Group.ReturnWithoutSlot(ctx, a.recordWithoutSlot("").Request, now))
@@ -285,6 +311,7 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 	if slots.UnlessEnded(err) != nil {
 		return err
 	}
+
 	why := "the machine is healthy"
 	if isBack {
 		why = "the machine is back and healthy"
@@ -295,14 +322,19 @@ func (a *Agent) release(ctx context.Context, now time.Time) error {
 		a.requests.IsDecided = true
 	}
 	a.requests.Wanted = ""
-	a.pipeline.Reset()
 	a.bootCheck.End()
-	a.journal.SetOutage(journal.Outage{})
-	a.updater.Finish(ctx, now)
-	a.unsilence(ctx, true)
+	a.endOutage(ctx, now)
 	a.participant.SetVerified()
 	a.canary.SetHealthy()
 	a.poller.interval = 0 // the soak that begins now needs the current policy
 	a.transition(Idle, now, note(why))
 	return nil
+}
+
+// endOutage forgets the attempt of a machine that serves again, and has released its slot.
+func (a *Agent) endOutage(ctx context.Context, now time.Time) {
+	a.pipeline.Reset()
+	a.journal.SetOutage(journal.Outage{})
+	a.updater.Finish(ctx, now)
+	a.unsilence(ctx, true)
 }

@@ -7,6 +7,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 )
 
+// This file has the loop around [Agent.Step]: when the agent sleeps, what wakes it, and how it stops.
+
 const (
 	minBackoff = 100 * time.Millisecond
 	// slack is how much longer than planned a step or a sleep may take.
@@ -28,6 +30,7 @@ func (a *Agent) Run(ctx context.Context) {
 			continue
 		}
 		a.participant.Watch(ctx, a.mayDeferNews())
+
 		was := a.State()
 		lastError := a.stepError
 		idle, err := a.Step(ctx, time.Now())
@@ -45,8 +48,10 @@ func (a *Agent) Run(ctx context.Context) {
 			continue
 		}
 		retry = minBackoff
+
+		// A machine that waits for a slot, or with one for its users, wakes when its group changes.
 		var changed <-chan error
-		if waits := a.state == Queued || a.state == Holding && a.slot() != nil; !waits { // for a slot or for users
+		if awaitsUsers := a.state == Holding && a.slot() != nil; a.state != Queued && !awaitsUsers {
 			a.presence.Waiter.Unwatch()
 		} else if idle > 0 {
 			changed = a.presence.Waiter.Watch(ctx)
@@ -104,7 +109,7 @@ func (a *Agent) end() {
 	a.stopPolls()
 	a.pipeline.Close()
 	a.participant.End(shutdownTimeout)
-	if a.presence.Waiter.Session == nil || a.State() == Gone || a.slot() != nil {
+	if keepsStatus := a.State() == Gone || a.slot() != nil; keepsStatus || a.presence.Waiter.Session == nil {
 		a.presence.Waiter.Detach()
 		return
 	}

@@ -2,6 +2,8 @@ package agent
 
 import "context"
 
+// A reboot makes the alerts of a machine fire. With the setting for that, the agent silences them while the machine is down.
+
 // silence keeps a planned outage from paging. It precedes each step of one, because a silence expires by itself.
 // Without it, the machine goes down all the same.
 func (a *Agent) silence(ctx context.Context) {

@@ -10,6 +10,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has the state Starting. An agent starts after a boot, or after a crash or restart of its own at any point of an
+// attempt. The journal and the machine's slot tell it where to continue.
+
 // start finds out what the last agent was doing when it ended.
 func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
@@ -24,6 +27,7 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	a.participant.Load()
 	a.compared = now
 	a.notice.CheckScheduledShutdown(checkCtx)
+
 	if err := a.updater.Recover(checkCtx, now); err != nil {
 		return err
 	}
@@ -33,6 +37,8 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 	if a.Group != nil {
 		return a.startInGroup(checkCtx, now)
 	}
+
+	// Without a group there is no slot to tell whether the machine has rebooted, so it is always verified.
 	if a.updater.Phase() == journal.UpdateRuns {
 		a.resumeUpdate(now, nil)
 		return nil
@@ -54,10 +60,12 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if a.updater.Phase() == journal.UpdateRuns || (do == resume && slot.Record.Phase == slots.Updating) {
+	if wasUpdating := do == resume && slot.Record.Phase == slots.Updating; wasUpdating || a.updater.Phase() == journal.UpdateRuns {
 		a.resumeUpdate(now, slot)
 		return nil
 	}
+
+	// A machine without a slot may have crashed, or somebody has rebooted it by hand.
 	if slot == nil {
 		if err := a.bootCheck.RecoverFromRestore(ctx); err != nil {
 			return err
@@ -74,13 +82,16 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 			return a.verifyReturn(ctx, now, nil, bootedAlone)
 		}
 	}
-	if slot == nil && do != undrain && a.journal.Upgrade.IsDone(a.BootID) {
+	if isUnverified := slot == nil && a.journal.Upgrade.IsDone(a.BootID); isUnverified && do != undrain {
 		do, why = undrain, bootedAlone
 	}
+
+	// The slot remembers the number of reboots in a row for a machine that has lost its state directory.
 	lostState := slot != nil && a.journal.HasLostState(&slot.Record)
 	if lostState {
 		a.journal.SetRebootsInARow(slot.Record.InARow + 1)
 	}
+
 	switch do {
 	case resume:
 		a.resume(now, slot, lostState, why)
@@ -109,18 +120,18 @@ func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) error {
 	if !isNewBoot || a.journal.BootBefore(a.BootID) == "" {
 		return nil
 	}
-	err := a.InStore(ctx, func(ctx context.Context) error {
-		terms, err := a.Group.Terms(ctx)
-		if err != nil || terms.Policy.SoakSeconds == 0 && !terms.Policy.CountsMissing() {
-			return err
-		}
+
+	terms, err := setup.Read(ctx, &a.Setup, func(ctx context.Context) (slots.Terms, error) { return a.Group.Terms(ctx) })
+	switch {
+	case err != nil, a.Group == nil:
+		return err
+	case terms.Policy.CountsMissing():
 		a.noteReboot()
-		if terms.Policy.CountsMissing() {
-			return a.recordDown(ctx, a.recordWithoutSlot("a boot without a slot"), now)
-		}
-		return nil
-	})
-	return a.unlessFull(err)
+		return a.recordDown(ctx, a.recordWithoutSlot("a boot without a slot"), now)
+	case terms.Policy.SoakSeconds != 0:
+		a.noteReboot()
+	}
+	return nil
 }
 
 // noteReboot makes the boot count as a reboot that has yet to be verified, although nothing has requested it.
@@ -138,10 +149,12 @@ func (a *Agent) recordWithoutSlot(reason string) slots.Record {
 	return r
 }
 
-// recordDown takes a slot for a machine that is down already. If another program has its slot, the machine goes on without one.
+// recordDown takes a slot for a machine that is down already. If another program has its slot, or the store is full, the
+// machine goes on without one.
 func (a *Agent) recordDown(ctx context.Context, r slots.Record, now time.Time) error {
-	if err := a.current().RecordDown(ctx, r, now); err != nil {
-		return err
+	err := a.InStore(ctx, func(ctx context.Context) error { return a.current().RecordDown(ctx, r, now) })
+	if err != nil || a.Group == nil {
+		return a.unlessFull(err)
 	}
 	if do, _ := a.compare(&a.slot().Record); do != verifyAndRelease {
 		a.pipeline.Drop()

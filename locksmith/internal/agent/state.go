@@ -170,9 +170,7 @@ func publishedStates() (all []State) {
 func (s State) isOneOf(some ...State) bool { return slices.Contains(some, s) }
 
 // isWithoutSlot reports whether a machine in this state is in service, and only waits.
-func (s State) isWithoutSlot() bool {
-	return s == Idle || s == Closed || s == Blocked || s == Queued || s == BackingOff
-}
+func (s State) isWithoutSlot() bool { return s.isOneOf(Idle, Closed, Blocked, Queued, BackingOff) }
 
 // isCleared reports whether the next step begins the update or the reboot.
 func (s State) isCleared() bool { return s == ClearedToUpdate || s == ClearedToReboot }
@@ -185,11 +183,11 @@ func (s State) isGoingDown() bool { return s == Asked || s.published() == Gone }
 
 // postponesJobs reports whether the drain, the update or the reboot could interrupt a job that began now.
 func (s State) postponesJobs() bool {
-	return slices.Contains([]State{Holding, Draining, Updating, Rebooting, Asked, Gone}, s.published())
+	return s.published().isOneOf(Holding, Draining, Updating, Rebooting, Asked, Gone)
 }
 
 // mayPrepare reports whether the package manager may begin to prepare an update. It may not from the last check of a drained
 // machine until its update or its reboot is over.
 func (s State) mayPrepare() bool {
-	return s != Starting && !s.isCleared() && !s.isPastUpdate() && !s.isGoingDown()
+	return !s.isOneOf(Starting, ClearedToUpdate, Installing, Rebooting, ClearedToReboot) && !s.isGoingDown()
 }

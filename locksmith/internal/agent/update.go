@@ -26,25 +26,12 @@ func (a *Agent) awaitRecheck(now time.Time) (idle time.Duration) {
 	return 0
 }
 
-// checkBeforeUpdate is the step of Updating.
-func (a *Agent) checkBeforeUpdate(ctx context.Context, now time.Time) (time.Duration, error) {
-	passed, idle, err := a.runLastCheck(ctx, now)
-	if !passed {
-		return idle, err
-	}
-	a.updater.AfterDrain(ctx)
-	a.silence(ctx)
-	a.transition(ClearedToUpdate, now)
-	return 0, nil
-}
-
 // startUpdate is the step of ClearedToUpdate. The store learns of the update before the unit starts.
 func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
 	defer a.revokeClearance(now)
 	clock := setup.ClockFrom(now)
 	unit := a.Settings.Rollouts.Update // the brakes may load settings that were not checked
-	confirmed, err := a.confirmClearance(ctx, clock)
-	if !confirmed {
+	if confirmed, err := a.confirmClearance(ctx, clock); !confirmed {
 		return err
 	}
 	if !a.participant.RequestsUpdate() { // the update's rollout has ended, and another request remains
@@ -55,12 +42,12 @@ func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
 		a.abort(now, Idle, why...)
 		return nil
 	}
+
 	if err := a.record(ctx, slots.Updating, ""); err != nil {
-		return a.abortIfLost(now, err)
+		return a.abortIfRefused(now, err)
 	}
 	a.touch()
-	refusal := a.updater.Start(ctx, unit, now)
-	if len(refusal) > 0 {
+	if refusal := a.updater.Start(ctx, unit, now); len(refusal) > 0 {
 		a.abort(now, BackingOff, refusal...)
 		return nil
 	}
@@ -106,6 +93,8 @@ func (a *Agent) rebootOrVerify(ctx context.Context, now time.Time) error {
 	clock := setup.ClockFrom(now)
 	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
+
+	// Triggers that fail get some time to answer, and then the update has failed.
 	if err := a.askTriggers(checkCtx, now); err != nil {
 		if ctx.Err() != nil || now.Sub(a.updater.EndedAt()) < setup.CheckTimeout {
 			return err
@@ -113,20 +102,16 @@ func (a *Agent) rebootOrVerify(ctx context.Context, now time.Time) error {
 		a.updater.Fail("cannot find out whether it needs a reboot: "+err.Error(), now)
 		return nil
 	}
-	if a.requests.IsOwn {
-		isNew := a.updater.RequestReboot()
-		if isNew { // the next step has the rollout among the requests
-			return nil
-		}
+	if a.requests.IsOwn && a.updater.RequestReboot() { // the next step has the rollout among the requests
+		return nil
 	}
-	if a.requests.Wanted == "" || a.requests.IsSpent() || a.slot() == nil {
+	needsReboot := a.requests.Wanted != "" && !a.requests.IsSpent()
+	if !needsReboot || a.slot() == nil {
 		return a.verifyUpdate(ctx, clock())
 	}
-	var why reason.List
-	err := a.InStore(ctx, func(ctx context.Context) (err error) {
-		why, err = a.current().AwaitsKernel(ctx, clock())
-		return err
-	})
+
+	// The update may have installed a kernel that no canary has booted yet.
+	why, err := setup.Read(ctx, &a.Setup, func(ctx context.Context) (reason.List, error) { return a.current().AwaitsKernel(ctx, clock()) })
 	if err != nil {
 		why = reason.List{reason.New(reason.ActionFailed, "cannot confirm the reboot: "+err.Error())}
 	}
@@ -173,14 +158,6 @@ func (a *Agent) verifyUnlockedUpdate(ctx context.Context, now time.Time) error {
 		a.Warn("cannot leave the queue", a.presence.LeaveQueue(ctx))
 	}
 	return a.verifyReturn(ctx, now, nil, "its last update has not proved itself")
-}
-
-// repair begins an update that is due on a machine that has failed after its last update, or returns why the update waits.
-func (a *Agent) repair(ctx context.Context, now time.Time) (reason.List, error) {
-	if a.state != Failed || !a.updater.IsRetryDue(now) {
-		return nil, nil
-	}
-	return a.tryAgain(ctx, now)
 }
 
 // resumeUpdate continues an update after a restart of the agent. slot is nil if the machine has no slot.

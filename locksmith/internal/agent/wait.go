@@ -15,6 +15,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has the states in which a machine serves and has no slot: Idle, Closed, Blocked and Queued. Each step asks the
+// triggers whether the machine needs a reboot, and the rules whether it may queue for a slot.
+
 // wait is the step of Idle, Closed, Blocked and Queued.
 func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) {
 	if err := a.Postponed(); err != nil && a.state == Queued { // its place has ended with its status
@@ -24,17 +27,18 @@ func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) 
 	clock := setup.ClockFrom(now)
 	a.isAsleep = a.state == Queued && a.snooze(ctx, now)
 	next, why, err := a.check(ctx, now)
-	if err == nil && a.state == Queued && next != Queued {
+	if leavesQueue := a.state == Queued && next != Queued; err == nil && leavesQueue {
 		err = a.presence.LeaveQueue(ctx)
 	}
+
 	switch {
 	case err != nil:
 		return 0, err
-	case next == Queued && a.isAsleep:
+	case next == Queued && a.isAsleep: // nothing has changed since the last refusal
 		return a.Settings.Poll, nil
 	case next == Queued && a.state == Queued:
 		return a.acquire(ctx, clock()) // the previous holder may have returned while the blockers ran
-	case next == Queued && a.Group == nil:
+	case next == Queued && a.Group == nil: // the machine needs no slot
 		a.begin(Holding, now)
 		return 0, nil
 	case next == Queued:
@@ -46,6 +50,7 @@ func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) 
 	case next != Idle:
 		a.waits(why...)
 	}
+
 	if opens, _ := admission.Opens(why); opens.After(now) {
 		return min(a.Settings.Poll, opens.Sub(now)), nil
 	}
@@ -76,6 +81,8 @@ func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reaso
 		a.journal.SetJobWait(handover.JobWait{})
 		return Idle, reason.List{{Code: reason.NotRequested}}, nil
 	}
+
+	// The first check that objects ends the round, so the cheap ones come first.
 	why = slices.Concat(a.requests.Refusal(), a.notice.Cancellation(now))
 	if len(why) == 0 {
 		why = a.updater.WhyUnprepared(now)
@@ -107,8 +114,8 @@ func stateFor(why reason.List) State {
 // awaitJobs returns the jobs of lock-timer@ for which the machine waits without a slot. It gives the slot back for a job that has
 // begun during the grant. From then on, lock-timer@ postpones jobs.
 func (a *Agent) awaitJobs(now time.Time) reason.List {
-	isBeforeDrain := a.state.isWithoutSlot() || (a.state == Holding && !a.pipeline.IsTouched())
-	if !isBeforeDrain {
+	isJustGranted := a.state == Holding && !a.pipeline.IsTouched()
+	if !a.state.isWithoutSlot() && !isJustGranted {
 		return nil
 	}
 	wait := a.journal.JobWait
@@ -148,7 +155,10 @@ func (a *Agent) askTriggers(ctx context.Context, now time.Time) error {
 		return err
 	}
 	a.requests.Since = a.participant.Backdate(a.requests.Since)
-	if a.requests.Wanted == "" && a.state == Idle && now.Sub(a.since) >= trigger.QuietPeriod {
+
+	// After a quiet period, the next reboot no longer counts as part of a loop.
+	isQuiet := a.requests.Wanted == "" && a.state == Idle
+	if isQuiet && now.Sub(a.since) >= trigger.QuietPeriod {
 		a.journal.EndRow()
 	}
 	a.Metrics.wants(a.requests.Wanted != "")
@@ -166,6 +176,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	if err := a.presence.FindMember(ctx, now); err != nil {
 		return 0, err
 	}
+
 	want := a.current().Request.SlotRequest
 	want.InARow = a.journal.RebootsInARow()
 	err := a.InStore(ctx, func(ctx context.Context) error { return a.pipeline.TakeInTurn(ctx, &a.presence.Waiter, want, now) })
@@ -181,6 +192,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	case err != nil:
 		return 0, err
 	}
+
 	slot := a.slot()
 	if slot.Warning != "" {
 		a.Log.Warn(slot.Warning)
@@ -191,6 +203,7 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	return 0, nil
 }
 
+// isOnCall reports whether the machine is so far back in a long queue that it waits for a call of the monitor.
 func (a *Agent) isOnCall() bool { return a.state == Queued && a.presence.Waiter.IsOnCall() }
 
 // snooze reports whether a machine in the queue need not ask for a slot. After an error it asks, and reports that error.

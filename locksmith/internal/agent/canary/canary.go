@@ -46,16 +46,15 @@ func (w *Watch) SetTerms(terms *slots.Terms) {
 }
 
 // ReadTerms fetches the terms of the group, and brings Soak up to date.
-func (w *Watch) ReadTerms(ctx context.Context) (terms *slots.Terms, err error) {
-	err = w.InStore(ctx, func(ctx context.Context) error {
-		found, err := w.Group.Terms(ctx)
-		if err == nil {
-			terms = &found
-			w.SetTerms(terms)
+func (w *Watch) ReadTerms(ctx context.Context) (*slots.Terms, error) {
+	return setup.Read(ctx, w.Setup, func(ctx context.Context) (*slots.Terms, error) {
+		terms, err := w.Group.Terms(ctx)
+		if err != nil {
+			return nil, err
 		}
-		return err
+		w.SetTerms(&terms)
+		return &terms, nil
 	})
-	return terms, err
 }
 
 // KnowsSoak reports whether Soak is that of the policy.

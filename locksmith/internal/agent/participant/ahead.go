@@ -30,7 +30,8 @@ func (t *task) isAhead() bool { return len(t.comparison.newer) > 0 }
 // followsCanaries reports whether the plan of a task needs a comparison. A repair does not: the canaries could not update again
 // while this machine keeps the slot of a failed update, or holds the rollout back.
 func (p *Participant) followsCanaries(t *task) bool {
-	return len(t.comparison.plan) > 0 && !p.Journal.Update.NeedsRepair && !t.hasRelapsed()
+	isRepair := p.Journal.Update.NeedsRepair || t.hasRelapsed()
+	return len(t.comparison.plan) > 0 && !isRepair
 }
 
 // CompareWithCanaries brings [Participant.WhyAhead] up to date. It compares once when the machine's turn comes, and again
@@ -46,18 +47,18 @@ func (p *Participant) CompareWithCanaries(ctx context.Context, now time.Time) {
 		*c = comparison{plan: c.plan}
 		return
 	}
-	if !c.at.IsZero() && (!t.isAhead() || now.Sub(c.at).Abs() < p.stageInterval(t)) {
-		return
-	}
-
-	err := p.InStore(ctx, func(ctx context.Context) error { return p.compare(ctx, t, now) })
-	if ctx.Err() == nil {
-		p.Warn("cannot compare the recorded versions with those of the canaries", err)
+	needsNews := t.isAhead() && now.Sub(c.at).Abs() >= p.stageInterval(t)
+	if c.at.IsZero() || needsNews {
+		err := p.InStore(ctx, func(ctx context.Context) error { return p.compare(ctx, t, now) })
+		p.WarnUnlessEnded(ctx, "cannot compare the recorded versions with those of the canaries", err)
 	}
 }
 
+// compare finds the planned versions that are newer than those of the earlier stages, and asks these stages for them.
 func (p *Participant) compare(ctx context.Context, t *task, now time.Time) error {
 	c, inbox, platform := &t.comparison, p.openInbox(), p.Running.Platform
+
+	// The lists of versions are long, so a machine that waits first asks whether they have changed.
 	if t.isAhead() {
 		c.at = now
 		stamp, err := inbox.VersionsStamp(ctx, &t.Assignment, t.Target.Stage, platform)

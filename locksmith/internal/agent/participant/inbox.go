@@ -17,6 +17,9 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
+// This file keeps the tasks in step with the machine's assignments in the store. Four things cause a read: the watch of the
+// group's rollouts, a poll that finds a change, the end of an earlier stage, and time.
+
 func (p *Participant) openInbox() *rollout.Inbox {
 	if p.inbox == nil {
 		p.inbox = p.Rollouts.Inbox(p.Group.Name())
@@ -77,18 +80,23 @@ func (p *Participant) Read(ctx context.Context, now time.Time) error {
 	return nil
 }
 
+// readAssignments reads the assignments of new rollouts, and those of the tasks that may still change.
 func (p *Participant) readAssignments(ctx context.Context, now time.Time) error {
 	current := map[string]bool{}
 	assignments, revision, err := p.openInbox().Read(ctx, func(id string) *rollout.Target {
-		switch t := p.find(id); {
-		case t == nil:
+		t := p.find(id)
+		if t == nil {
 			return &rollout.Target{ID: p.Self.ID, Hostname: p.Self.Hostname}
-		case t.isCurrent && t.isOver() && t.isReported() && !t.Relapse.IsAfterSoak: // a cancel or a skip ends such a relapse
+		}
+
+		// A finished task needs no news, unless it has a relapse that a cancel or a skip would end.
+		isFinished := t.isOver() && t.isReported()
+		needsNews := !t.isCurrent || t.Relapse.IsAfterSoak
+		if isFinished && !needsNews {
 			current[id] = true
 			return nil
-		default: // the reboot may have changed the host name
-			return &t.Target
 		}
+		return &t.Target // the reboot may have changed the host name
 	})
 	if err != nil {
 		return err
@@ -132,6 +140,7 @@ func (p *Participant) takeOver(ctx context.Context, assignments []rollout.Assign
 		p.unwatch()
 	}
 	p.observe(revision)
+
 	for i := range assignments {
 		t := p.find(assignments[i].Rollout.ID)
 		if t == nil {
@@ -152,8 +161,9 @@ func (p *Participant) takeOver(ctx context.Context, assignments []rollout.Assign
 
 // readUsers finds out whether the store has users, if the assignments depend on that.
 func (p *Participant) readUsers(ctx context.Context, assignments []rollout.Assignment, now time.Time) error {
+	matters := len(assignments) > 0 && !p.Settings.Rollouts.WithoutUsers
 	hasJustAsked := p.hasUsers && now.Sub(p.usersAt).Abs() < time.Second // the brakes come in a row
-	if len(assignments) == 0 || p.Settings.Rollouts.WithoutUsers || hasJustAsked {
+	if !matters || hasJustAsked {
 		return nil
 	}
 	hasUsers, err := p.Rollouts.HasUsers(ctx)
@@ -166,16 +176,18 @@ func (p *Participant) readUsers(ctx context.Context, assignments []rollout.Assig
 // checkStages finds out whether an earlier stage is done, updates again, or has recorded other versions. No watch reports
 // that: each machine of the stage would wake all others.
 func (p *Participant) checkStages(ctx context.Context, now time.Time) {
+	if !p.hasRead {
+		return
+	}
 	for _, t := range p.Tasks {
 		awaitsOthers := t.awaitsStage() || t.isAhead()
-		if !p.hasRead || !awaitsOthers || now.Sub(t.stageAt).Abs() < p.stageInterval(t) {
+		if !awaitsOthers || now.Sub(t.stageAt).Abs() < p.stageInterval(t) {
 			continue
 		}
+
 		t.stageAt = now
-		var hasAdvanced bool
-		err := p.InStore(ctx, func(ctx context.Context) (err error) {
-			hasAdvanced, err = p.openInbox().HasAdvanced(ctx, &t.Assignment)
-			return err
+		hasAdvanced, err := setup.Read(ctx, p.Setup, func(ctx context.Context) (bool, error) {
+			return p.openInbox().HasAdvanced(ctx, &t.Assignment)
 		})
 		if err != nil || hasAdvanced { // the read reports the error
 			p.nextRead = now
@@ -199,7 +211,8 @@ func (p *Participant) stageInterval(t *task) time.Duration {
 // a restart in a long queue.
 func (p *Participant) IsFarFromTurn() bool {
 	isFar := func(t *task) bool {
-		return t.awaitsStage() && p.stageInterval(t) >= InboxPoll/3 || t.Progress.Reason.Code == reason.RolloutStaggered
+		awaitsLargeStage := t.awaitsStage() && p.stageInterval(t) >= InboxPoll/3
+		return awaitsLargeStage || t.Progress.Reason.Code == reason.RolloutStaggered
 	}
 	return p.isOnCall() || slices.ContainsFunc(p.Tasks, isFar)
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/coordd/coordd/locksmith/restart"
 )
 
+// A restart may wait in a queue for hours, so it runs in a goroutine of its own. This file has all that it shares with the agent.
+
 // Units restarts the units of a machine. It may be used concurrently.
 type Units interface {
 	restart.Host

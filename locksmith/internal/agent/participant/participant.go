@@ -1,4 +1,3 @@
-// Package participant turns the rollouts of a machine into requests, and reports the machine's progress.
 package participant
 
 import (
@@ -19,6 +18,8 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// This file has what all kinds of tasks share: whether a rollout lets the machine act, and the report of its progress.
 
 // Participant is what an agent knows about rollouts. What it does for them is in reboot.go, prepare.go, update.go and restart.go.
 type Participant struct {
@@ -80,12 +81,13 @@ func (p *Participant) Consent(now time.Time) *slots.Consent {
 	if allowed.Update != "" {
 		c.UpdateWarnings = p.updateWarnings
 	}
-	if allowed.Any() {
-		c.Schedule = new(p.Settings.Window)
-		_, c.UTCOffsetSeconds = now.Local().Zone()
+	if !allowed.Any() {
+		return c
 	}
+
+	c.Schedule = new(p.Settings.Window)
+	_, c.UTCOffsetSeconds = now.Local().Zone()
 	switch {
-	case !allowed.Any():
 	case !p.StateDir.IsDurable():
 		c.Obstacle = "its agent could act twice: give it a STATE_DIRECTORY that survives a reboot"
 	case p.damage != nil:
@@ -111,7 +113,11 @@ func (p *Participant) HasOpenTasks() bool {
 
 // Follows reports whether the agent reads its inbox. If its settings allow no rollouts, it needs no permission for that.
 func (p *Participant) Follows() bool {
-	return p.Rollouts != nil && p.Group != nil && p.BootID != "" && (p.Settings.Rollouts.Any() || p.HasOpenTasks())
+	hasStore := p.Rollouts != nil && p.Group != nil
+	if !hasStore || p.BootID == "" { // the boot ID is known once the agent has started
+		return false
+	}
+	return p.Settings.Rollouts.Any() || p.HasOpenTasks()
 }
 
 // News is what the rest of the agent must know about a read of the rollouts.
@@ -133,9 +139,7 @@ func (p *Participant) Refresh(ctx context.Context, now time.Time) (news News) {
 		p.doubtEndOfTrial(now)
 	}
 	if isStale || !isAtMostAhead(p.nextRead, now, InboxPoll) {
-		if err := p.Read(ctx, now); ctx.Err() == nil {
-			p.Warn("cannot read the rollouts", err)
-		}
+		p.WarnUnlessEnded(ctx, "cannot read the rollouts", p.Read(ctx, now))
 	}
 
 	news, p.news = p.news, News{}
@@ -163,18 +167,21 @@ func (p *Participant) whyNot(t *task, now time.Time) (rollout.State, reason.List
 	because := func(code reason.Code, detail string) reason.List {
 		return reason.List{{Code: code, Subject: r.ID, Detail: detail}}
 	}
+
 	if ended := cmp.Or(t.Ended, r.Ended(now)); ended != "" {
 		if r.Ended(now) == "" { // operators must learn what the store has lost
 			return rollout.Failed, because(reason.RolloutEnded, "its agent has seen the rollout end, so start a new one: "+ended)
 		}
 		return rollout.Waiting, because(reason.RolloutEnded, "the rollout is over: "+ended)
 	}
-	if why := r.Refusal(p.Consent(now), p.hasUsers); why != "" && t.isCurrent {
-		return rollout.Refused, because(reason.RolloutRefused, why)
-	}
-	switch staggered := p.whyStaggered(t, now); {
+
+	refusal, staggered := r.Refusal(p.Consent(now), p.hasUsers), p.whyStaggered(t, now)
+	isRepair := r.Update && p.Journal.Update.NeedsRepair
+	switch {
 	case !t.isCurrent:
 		return rollout.Waiting, because(reason.RolloutEnded, "the store does not have the rollout")
+	case refusal != "":
+		return rollout.Refused, because(reason.RolloutRefused, refusal)
 	case t.Target.Skipped != nil:
 		return rollout.Waiting, because(reason.RolloutEnded, "the machine was skipped")
 	case r.Paused != nil:
@@ -183,10 +190,12 @@ func (p *Participant) whyNot(t *task, now time.Time) (rollout.State, reason.List
 		return rollout.Waiting, staggered
 	case now.Before(r.NotBefore):
 		return rollout.Waiting, reason.List{{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore.UTC()}}
-	case t.turnSince.IsZero() && !(r.Update && p.Journal.Update.NeedsRepair): // the canaries may need the slot that it keeps
-		return rollout.Waiting, because(reason.Canary, whyStageWaits(t))
+	case !t.turnSince.IsZero(), isRepair: // a repair waits for no stage: the canaries may need the slot that it keeps
+		return rollout.Waiting, nil
+	case t.Stage < 0:
+		return rollout.Waiting, because(reason.Canary, "another machine has relapsed after its update, or has failed in its handover")
 	}
-	return rollout.Waiting, nil
+	return rollout.Waiting, because(reason.Canary, fmt.Sprintf("stage %d comes first", t.Stage))
 }
 
 // isDue reports whether the machine may act for a task, and has not done so.
@@ -247,16 +256,19 @@ func (p *Participant) Report(ctx context.Context) error {
 		if !t.isCurrent || t.isReported() {
 			continue
 		}
+
+		// The report of an update says which of its versions no earlier stage has run.
 		if err := p.comparePlan(ctx, t); err != nil {
 			return err
 		}
 		if err := p.sharePackages(ctx, t); err != nil {
 			return err
 		}
+
 		err := p.InStore(ctx, func(ctx context.Context) error {
 			ok, err := p.openInbox().Report(ctx, &t.Assignment, t.Progress)
-			if !ok {
-				p.isStale.Store(true)
+			if !ok { // an operator has retried or skipped the machine
+				p.Expire()
 			}
 			return err
 		})

@@ -12,6 +12,9 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
+// A machine prepares an update while it still serves: it records which versions it will install, and downloads them. Package
+// updater does that work. This file tells it which update is next, and adds its results to the report of the task.
+
 // PendingUpdate is an update whose rollout has begun, and which the machine has yet to install.
 type PendingUpdate struct {
 	RolloutID string
@@ -47,6 +50,7 @@ func (p *Participant) NextUpdate(now time.Time) PendingUpdate {
 	}
 }
 
+// recordID returns [PendingUpdate.RecordID].
 func (t *task) recordID() string {
 	id := fmt.Sprintf("%s-%d-%d", t.Rollout.ID, t.Rollout.Retries, t.Progress.Attempt)
 	if t.Searches > 0 {
@@ -64,25 +68,21 @@ func (p *Participant) RenewRecordID(rolloutID string) string {
 
 // nextUpdate chooses one task, because a machine has one record of versions. A task that is due comes first, and otherwise
 // the task whose rollout began first.
-func (p *Participant) nextUpdate(now time.Time) (next *task) {
-	for _, t := range p.Tasks {
-		if p.isPending(t, now) && (next == nil || p.precedes(t, next, now)) {
-			next = t
-		}
+func (p *Participant) nextUpdate(now time.Time) *task {
+	candidates := p.filter(func(t *task) bool { return p.isPending(t, now) })
+	if len(candidates) == 0 {
+		return nil
 	}
-	return next
-}
-
-func (p *Participant) precedes(a, b *task, now time.Time) bool {
-	if p.isDue(a, now) != p.isDue(b, now) {
-		return p.isDue(a, now)
+	if due := p.filter(func(t *task) bool { return p.isPending(t, now) && p.isDue(t, now) }); len(due) > 0 {
+		candidates = due
 	}
-	return a.Rollout.BeginsAt().Before(b.Rollout.BeginsAt())
+	return slices.MinFunc(candidates, func(a, b *task) int { return a.Rollout.BeginsAt().Compare(b.Rollout.BeginsAt()) })
 }
 
 // isPending reports whether a task is a [PendingUpdate].
 func (p *Participant) isPending(t *task, now time.Time) bool {
-	if !t.awaitsUpdate() || t.hasEnded() || now.Before(t.Rollout.NotBefore) {
+	isToDo := t.awaitsUpdate() && !t.hasEnded()
+	if !isToDo || now.Before(t.Rollout.NotBefore) {
 		return false
 	}
 	_, why := p.whyNot(t, now)

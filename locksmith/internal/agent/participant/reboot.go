@@ -14,6 +14,8 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
+// This file has the tasks that reboot the machine: their requests, and how their progress follows from the agent's state.
+//
 // A rollout is a trigger that requests one reboot for each attempt. So it needs none of the guards against requests that repeat.
 
 // Requests returns the requests of rollouts. Without mayUpdate, it leaves out updates that have not begun: they are no reason to reboot.
@@ -24,7 +26,10 @@ func (p *Participant) Requests(mayUpdate bool, now time.Time) (requests []trigge
 		nextUpdate = p.nextUpdate(now)
 	}
 	for _, t := range p.Tasks {
-		if t.isReboot() && t.BootID == p.BootID && p.isDue(t, now) && (t == nextUpdate || !t.awaitsUpdate()) {
+		if t.awaitsUpdate() && t != nextUpdate { // one update at a time
+			continue
+		}
+		if awaitsBoot := t.isReboot() && t.BootID == p.BootID; awaitsBoot && p.isDue(t, now) {
 			p.requested = append(p.requested, t)
 			kernel := machine.Release{Kernel: line.Of(t.Rollout.Kernel, maxWhy)}
 			requests = append(requests, triggers.Request{Why: t.purpose(), Made: t.Progress.Waiting, For: kernel})
@@ -101,23 +106,27 @@ func (p *Participant) Track(ctx context.Context, r Reboot, now time.Time) {
 // SetVerified notes that the health checks have passed in this boot.
 func (p *Participant) SetVerified() { p.isVerified = true }
 
+// trackReboot derives the progress of one task from the agent's reboot.
 func (p *Participant) trackReboot(ctx context.Context, t *task, now time.Time) {
 	if !t.Acted {
 		p.countOtherBoot(t, now)
 	}
+
 	isRequested := slices.Contains(p.requested, t)
+	goesDown := p.reboot.State == rollout.Draining || p.reboot.State == rollout.Down
+	sharesUpdate := isRequested || t.Progress.State == rollout.Updating
 	switch {
 	case t.BootID != p.BootID:
 		p.trackReturn(ctx, t, now)
-	case t.Progress.State == rollout.Failed:
-	case t.Acted && p.reboot.MayGoDown:
+	case t.Progress.State == rollout.Failed: // until an operator retries it
+	case t.Acted && p.reboot.MayGoDown: // the outcome is open
 	case t.Acted && len(p.reboot.Refused) > 0:
 		p.fail(t, "the machine did not go down: "+p.reboot.Refused.String(), now)
 	case t.Acted:
 		p.fail(t, "the machine did not go down, and its agent was restarted meanwhile", now)
-	case isRequested && (p.reboot.State == rollout.Draining || p.reboot.State == rollout.Down):
+	case isRequested && goesDown:
 		p.progress(t, p.reboot.State, now)
-	case p.reboot.State == rollout.Updating && (isRequested || t.Progress.State == rollout.Updating):
+	case p.reboot.State == rollout.Updating && sharesUpdate: // the updater reports
 	default:
 		state, why := p.whyNot(t, now)
 		p.progress(t, state, now, why...)
@@ -127,11 +136,11 @@ func (p *Participant) trackReboot(ctx context.Context, t *task, now time.Time) {
 // countOtherBoot decides whether a boot for another reason replaces the rollout's. If the rollout names a kernel, only that matters.
 func (p *Participant) countOtherBoot(t *task, now time.Time) {
 	switch kernel := t.Rollout.Kernel; {
-	case t.Ended != "":
+	case t.Ended != "": // no boot completes a rollout that is over
 		t.BootID = p.BootID
 	case kernel != "" && machine.RunsKernel(p.Running.Kernel, kernel):
-		t.BootID = ""
-	case kernel != "", now.Before(t.Rollout.NotBefore) && !t.Rollout.Needed:
+		t.BootID = "" // the machine counts as rebooted
+	case kernel != "", now.Before(t.Rollout.NotBefore) && !t.Rollout.Needed: // the wrong kernel, or too early
 		t.BootID = p.BootID
 	}
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// A failed restart keeps its slot, so that no other machine restarts the same unit. If an operator then repairs the unit by
+// hand, no restart is running that could release the slot. So the agent keeps checking such units: see [restart.Recheck].
+
 // rechecks has one entry for each slot that a failed restart keeps on this machine, with or without a rollout.
 type rechecks []*restart.Recheck
 
@@ -26,9 +29,13 @@ func (p *Participant) LastKeptRestart() time.Time {
 
 // FindFailedRestarts takes all slots with the machine's id, and picks those that [Participant.Recheck] looks after.
 func (p *Participant) FindFailedRestarts(held []*slots.Slot) {
+	if p.Units == nil {
+		return
+	}
+
 	var found rechecks
 	for _, slot := range held {
-		if p.Units == nil || !p.isOwnRestart(&slot.Record) || !restart.HasEnded(p.Units, slot) {
+		if !p.isOwnRestart(&slot.Record) || !restart.HasEnded(p.Units, slot) {
 			continue
 		}
 		r := &restart.Recheck{}
@@ -60,9 +67,11 @@ func (p *Participant) Recheck(ctx context.Context, now time.Time) {
 	if p.Group == nil {
 		p.rechecks = nil
 	}
-	if len(p.rechecks) == 0 || (p.job != nil && p.job.isAllowed) { // the job's result would overwrite the task's
+	isRestarting := p.job != nil && p.job.isAllowed
+	if len(p.rechecks) == 0 || isRestarting { // the job's result would overwrite the task's
 		return
 	}
+
 	agent := restart.Agent{
 		Host: p.Units, Candidates: p.Candidates, StableFor: p.Settings.Health.StableFor,
 		Health: p.Machine.Health, InStore: p.InStore,

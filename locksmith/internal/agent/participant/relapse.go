@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/rollout"
@@ -53,14 +54,9 @@ func (p *Participant) lastUpdate() *task {
 
 // relapses returns the tasks that have relapsed with the machine's present packages. A relapse that another update has followed
 // is not among them: what has mended this machine would not mend the others of that rollout.
-func (p *Participant) relapses() (found []*task) {
+func (p *Participant) relapses() []*task {
 	last := p.lastUpdate()
-	for _, t := range p.Tasks {
-		if t.hasRelapsed() && (t == last || t.Relapse.IsCurrent) {
-			found = append(found, t)
-		}
-	}
-	return found
+	return p.filter(func(t *task) bool { return t.hasRelapsed() && (t == last || t.Relapse.IsCurrent) })
 }
 
 // SoakingSince returns when the machine was last done with an update that other machines may have yet to follow, or zero.
@@ -79,18 +75,17 @@ func (p *Participant) IsCanary() bool { return p.lastUpdate().isCanary() }
 func (t *task) isCanary() bool { return t.Rollout.GoesFirst(&t.Target) }
 
 // IsUpdatedCanary reports whether a machine is a canary in the rollout of this machine's last update, and has installed its update.
-func (p *Participant) IsUpdatedCanary(ctx context.Context, other machine.Identity) (isUpdated bool, err error) {
-	err = p.InStore(ctx, func(ctx context.Context) error {
+func (p *Participant) IsUpdatedCanary(ctx context.Context, other machine.Identity) (bool, error) {
+	return setup.Read(ctx, p.Setup, func(ctx context.Context) (bool, error) {
 		v, err := p.Rollouts.Read(ctx, &p.lastUpdate().Rollout, nil)
 		if err != nil {
-			return err
+			return false, err
 		}
 
 		m := v.Participants().Get(other)
-		isUpdated = m != nil && v.GoesFirst(&m.Target) && m.Progress.Update.Result == rollout.UpdateSucceeded
-		return nil
+		isCanary := m != nil && v.GoesFirst(&m.Target)
+		return isCanary && m.Progress.Update.Result == rollout.UpdateSucceeded, nil
 	})
-	return isUpdated, err
 }
 
 // HasRelapsed reports whether the machine has relapsed, and has neither recovered nor begun another update.
@@ -100,8 +95,8 @@ func (p *Participant) HasRelapsed() bool { return len(p.relapses()) > 0 }
 // its rollouts. So if an operator cancels those or skips the machine, the machine does not go on counting as down.
 func (p *Participant) MustRecover() bool {
 	return slices.ContainsFunc(p.relapses(), func(t *task) bool {
-		isWaived := t.Relapse.IsAfterSoak && (t.Rollout.Canceled != nil || t.Target.Skipped != nil)
-		return !isWaived
+		isWaived := t.Rollout.Canceled != nil || t.Target.Skipped != nil
+		return !t.Relapse.IsAfterSoak || !isWaived
 	})
 }
 
@@ -157,16 +152,17 @@ func (p *Participant) Recover(now time.Time) {
 // trackRelapse reports a relapse, and from health.deadline on a failure.
 func (p *Participant) trackRelapse(t *task, now time.Time) {
 	update, unhealthy, deadline := p.Journal.LastUpdate, p.Journal.Unhealthy, p.Settings.Health.Deadline
+	isOverdue := deadline > 0 && now.Sub(t.Relapse.Since) >= deadline
 	switch {
 	case t.Relapse.Rollback != "":
 		update.Failure = t.Relapse.Rollback
-	case t.Progress.State == rollout.Failed:
+	case t.Progress.State == rollout.Failed: // that is reported already
 		return
 	case !slices.Contains(p.relapses(), t):
 		update.Failure = "it was not healthy in its soak, and another update has followed"
-	case !p.Journal.IsUnhealthy():
+	case !p.Journal.IsUnhealthy(): // Recover follows
 		return
-	case unhealthy.Code == reason.Unhealthy && deadline > 0 && now.Sub(t.Relapse.Since) >= deadline:
+	case unhealthy.Code == reason.Unhealthy && isOverdue:
 		update.Failure = fmt.Sprintf("not healthy for %v after its update, so the rollout continues only when its checks pass: %s",
 			human.Duration(deadline), unhealthy)
 	default:
@@ -175,12 +171,4 @@ func (p *Participant) trackRelapse(t *task, now time.Time) {
 	}
 	t.Progress.Update.Result = rollout.UpdateFailed
 	p.progress(t, rollout.Failed, now, update.WhyFailed()...)
-}
-
-// whyStageWaits returns why a task waits for other machines of its rollout.
-func whyStageWaits(t *task) string {
-	if t.Stage < 0 {
-		return "another machine has relapsed after its update, or has failed in its handover"
-	}
-	return fmt.Sprintf("stage %d comes first", t.Stage)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/update"
 	"github.com/coordd/coordd/locksmith/rollout"
 )
@@ -53,14 +54,14 @@ func (p *Participant) beginSearch(ctx context.Context, t *task, asked []string, 
 		s.delay = 0
 	}
 	wanted := without(asked, t.RepeatedFor)
-	if len(wanted) == 0 || len(s.wanted) > 0 || now.Sub(s.endedAt).Abs() < s.delay {
+	mustWait := len(s.wanted) > 0 || now.Sub(s.endedAt).Abs() < s.delay // a search is running, or has just ended
+	if len(wanted) == 0 || mustWait {
 		return nil
 	}
 
-	var versions rollout.Versions
-	err := p.InStore(ctx, func(ctx context.Context) (err error) {
-		versions, err = p.openInbox().Versions(ctx, &t.Assignment, t.Target.Stage+1, p.Running.Platform)
-		return err
+	// Another canary may have installed these versions since.
+	versions, err := setup.Read(ctx, p.Setup, func(ctx context.Context) (rollout.Versions, error) {
+		return p.openInbox().Versions(ctx, &t.Assignment, t.Target.Stage+1, p.Running.Platform)
 	})
 	if err != nil {
 		return err

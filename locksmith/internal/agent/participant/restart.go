@@ -16,6 +16,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// This file has the tasks that restart a unit. The agent decides when a restart may begin, and records its progress. The
+// restart itself, with its wait for a slot and its health checks, is a job: see job.go.
+
 var errNotNow = errors.New("the restart must wait")
 
 // stepRestart begins, stops and tracks restarts, one at a time.
@@ -25,13 +28,14 @@ func (p *Participant) stepRestart(ctx context.Context, now time.Time) {
 	}
 	for _, t := range p.Tasks {
 		switch {
-		case t.isReboot(), p.job != nil && p.job.task == t:
-		case t.Began:
+		case t.isReboot():
+		case p.job != nil && p.job.task == t: // stepJob has dealt with it
+		case t.Began: // an earlier job may have left a slot
 			p.beginJob(ctx, t, now)
 			if t.jobError != "" && t.Progress.State == rollout.Waiting {
 				p.restartWaits(t, rollout.Waiting, nil, now)
 			}
-		case !t.isCurrent, t.Progress.State == rollout.Done, t.Progress.State == rollout.Failed:
+		case !t.isCurrent, t.hasEnded():
 		case t.Acted:
 			p.fail(t, "the agent was interrupted before "+t.Rollout.Unit+" was healthy", now)
 		default:
@@ -60,11 +64,13 @@ func (p *Participant) restartWaits(t *task, state rollout.State, why reason.List
 	}
 	since := cmp.Or(t.Progress.Blocked, now)
 	p.progress(t, state, now, why...)
+
+	// Operators see when a window opens, or since when the restart has been blocked by something that may last.
 	opens, isClosed := admission.Opens(why)
 	if !why.Has(reason.RolloutScheduled) {
 		t.Progress.Opens = opens
 	}
-	if isClosed && opens.IsZero() || slices.ContainsFunc(why, isObstacle) {
+	if neverOpens := isClosed && opens.IsZero(); neverOpens || slices.ContainsFunc(why, isObstacle) {
 		t.Progress.Blocked = since.UTC()
 	}
 }
@@ -95,6 +101,7 @@ func (p *Participant) whyNotRestart(ctx context.Context, t *task, now time.Time)
 	return rollout.Waiting, controller.Refusals(ctx, request, now)
 }
 
+// restartRequest returns what the restart of a task asks the rules for.
 func (p *Participant) restartRequest(t *task) *admission.Request {
 	r := &admission.Request{SlotRequest: p.Self, Way: rules.RolloutRestart, IsRepair: p.Journal.IsUnhealthy()}
 	r.Unit, r.BootID, r.Home, r.Since, r.TakenBy = t.Rollout.Unit, p.BootID, p.Group.Name(), t.turnSince.UTC(), slots.TakenByRestart
@@ -107,16 +114,20 @@ func (p *Participant) restartRequest(t *task) *admission.Request {
 
 // beginJob runs the restart of a task or, if an earlier agent began that, cleans up after it.
 func (p *Participant) beginJob(ctx context.Context, t *task, now time.Time) {
-	run := restart.Run
-	if wait := p.nextJob.Sub(now); p.job != nil || p.isLeaving || wait > 0 && wait <= setup.MaxBackoff {
+	isBusy := p.job != nil || p.isLeaving
+	if isBusy || isAtMostAhead(p.nextJob, now, setup.MaxBackoff) {
 		return
 	}
+
+	run := restart.Run
 	if t.Began {
 		run = func(ctx context.Context, c restart.Config, _ restart.Systemd) error { return restart.Release(ctx, c) }
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	job := &restartJob{Units: p.Units, task: t, cancel: cancel, wakeUp: p.wakeUp, asks: make(chan question, 1), done: make(chan error, 1)}
 	c := p.restartConfig(job)
+
+	// The task says on the disk that it has begun before the job can take a slot.
 	p.job, job.isCleanUp, t.Began = job, t.Began, true
 	p.saveTasks()
 	p.running.Go(func() {
@@ -200,7 +211,7 @@ func (p *Participant) endRestart(err error, now time.Time) {
 		p.progress(t, rollout.Done, now, reason.Reason{Code: reason.UnitStopped, Subject: t.Rollout.Unit})
 	case job.isAllowed, errors.Is(err, restart.ErrNoUnit), t.Acted && errors.Is(err, restart.ErrKept):
 		p.fail(t, err.Error(), now)
-	case err == nil:
+	case err == nil: // a clean-up has ended
 	case errors.Is(err, errNotNow), errors.Is(err, context.Canceled):
 		t.Began = true // if the store did not answer, it has left a slot
 	default:

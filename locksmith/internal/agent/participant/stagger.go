@@ -9,7 +9,8 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
-// The machines of a large rollout join the queue one after another: see [rollout.Assignment.JoinDelay].
+// If thousands of machines joined the queue in the same moment, they would overload the store. So those of a large rollout
+// join one after another, each after its own delay: see [rollout.Assignment.JoinDelay].
 
 // release is news that lets many machines go: the start of a rollout, of their stage, or the end of a pause.
 type release struct {
@@ -27,13 +28,16 @@ func (t *task) releasedAt() time.Time {
 
 // isAtBack reports whether the machine waits in a large rollout, and was not among the first at the last release.
 func (t *task) isAtBack() bool {
-	return t.release.delay > 0 && t.isCurrent && t.Ended == "" && t.Target.Skipped == nil && t.Progress.State == rollout.Waiting
+	waits := t.takesPart() && t.Progress.State == rollout.Waiting
+	return waits && t.release.delay > 0
 }
 
 // isStaggered reports whether the delay applies. A machine that is in the queue already, or has a slot, goes on.
 func (p *Participant) isStaggered(t *task) bool {
-	hasJoined := t.isReboot() && p.reboot.HasJoined
-	return t.isAtBack() && !hasJoined && t.Rollout.Paused == nil
+	if t.isReboot() && p.reboot.HasJoined {
+		return false
+	}
+	return t.isAtBack() && t.Rollout.Paused == nil
 }
 
 // whyStaggered returns a reason until the machine's time has come.
@@ -76,6 +80,6 @@ func (p *Participant) Backdate(since time.Time) time.Time {
 
 // isAtBack reports whether the machine only waits at the back of large rollouts.
 func (p *Participant) isAtBack() bool {
-	isAtFront := func(t *task) bool { return t.isCurrent && !t.isOver() && !t.isAtBack() }
+	isAtFront := func(t *task) bool { return t.isOpen() && !t.isAtBack() }
 	return slices.ContainsFunc(p.Tasks, (*task).isAtBack) && !slices.ContainsFunc(p.Tasks, isAtFront)
 }

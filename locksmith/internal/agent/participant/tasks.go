@@ -13,6 +13,8 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
+// This file has the tasks, and the file in the state directory that keeps them across restarts of the agent and reboots.
+
 // task is the machine's part in a rollout.
 type task struct {
 	rollout.Assignment                  // as it was last read
@@ -50,22 +52,34 @@ func (t *task) hasEnded() bool {
 
 // isOver reports whether the machine has nothing more to do or to report.
 func (t *task) isOver() bool {
-	isWaiting := t.Progress.State == rollout.Waiting || t.Progress.State == rollout.Refused
-	return !t.Began && (t.Progress.State == rollout.Done || t.Ended != "" && (isWaiting || t.Progress.State == rollout.Failed))
+	if t.Began { // a restart may have left a slot
+		return false
+	}
+	switch t.Progress.State {
+	case rollout.Done:
+		return true
+	case rollout.Waiting, rollout.Refused, rollout.Failed:
+		return t.Ended != ""
+	}
+	return false // what was begun is finished, even after the end of the rollout
 }
+
+// isExpected reports whether the rollout still counts on the machine: it has neither ended nor skipped the machine.
+func (t *task) isExpected() bool { return t.Ended == "" && t.Target.Skipped == nil }
+
+// takesPart is isExpected for a rollout that the store still has.
+func (t *task) takesPart() bool { return t.isCurrent && t.isExpected() }
 
 // isOpen reports whether the store has the assignment, and the machine has more to do or to report for it.
 func (t *task) isOpen() bool { return t.isCurrent && !t.isOver() }
 
 // HasFailed reports whether an open rollout counts the machine as failed.
 func (p *Participant) HasFailed() bool {
-	return slices.ContainsFunc(p.Tasks, func(t *task) bool {
-		return t.isCurrent && t.Progress.State == rollout.Failed && t.Ended == "" && t.Target.Skipped == nil
-	})
+	return slices.ContainsFunc(p.Tasks, func(t *task) bool { return t.takesPart() && t.Progress.State == rollout.Failed })
 }
 
 // awaitsStage reports whether the machine waits for an earlier stage.
-func (t *task) awaitsStage() bool { return t.isCurrent && !t.isOver() && t.turnSince.IsZero() }
+func (t *task) awaitsStage() bool { return t.isOpen() && t.turnSince.IsZero() }
 
 // purpose says what the machine acts for.
 func (t *task) purpose() string {
@@ -81,10 +95,14 @@ func (t *task) purpose() string {
 
 // update takes over what the store says now.
 func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
-	isFirstRead := t.stageAt.IsZero()                               // of this agent
-	hasPaused := t.Rollout.Paused != nil || a.Rollout.Paused != nil // in a pause, the delay tells who must hear of its end at once
-	isReleased := isFirstRead || hasPaused || t.Target.Attempt != a.Target.Attempt
+	// Some news lets many machines go at once, so each then waits for its own delay: see stagger.go. In a pause, the delay
+	// tells who must hear of its end immediately.
+	isNewAttempt := t.stageAt.IsZero() || t.Target.Attempt != a.Target.Attempt // for this agent
+	hasPaused := t.Rollout.Paused != nil || a.Rollout.Paused != nil
+	isReleased := isNewAttempt || hasPaused
 	t.Assignment, t.isCurrent, t.stageAt = *a, true, now
+
+	// Catch up with the attempt that the operator has asked for.
 	switch {
 	case t.Progress.Attempt >= a.Target.Attempt:
 	case t.Progress.State == rollout.Done: // the machine recovered before it saw the retry
@@ -94,13 +112,18 @@ func (t *task) update(a *rollout.Assignment, bootID string, now time.Time) {
 	default:
 		t.awaitAttempt(a.Target.Attempt, cmp.Or(a.Target.BootID, bootID), now)
 	}
-	t.setRelapse(t.Relapse)                               // a retry has replaced the progress, or the machine was skipped
-	passesRelapses := t.hasRelapsed() || t.result() != "" // an update that has begun can be finished
-	if a.Stage < a.Target.Stage && (a.Stage >= 0 || !passesRelapses) {
+	t.setRelapse(t.Relapse) // a retry has replaced the progress, or the machine was skipped
+
+	// The machine waits for earlier stages. A relapse shows as stage -1, and stops all machines but those that have an
+	// update to finish or to repair.
+	isUnderWay := t.hasRelapsed() || t.result() != ""
+	passesRelapse := a.Stage < 0 && isUnderWay
+	if a.Stage < a.Target.Stage && !passesRelapse {
 		t.turnSince = time.Time{}
 	} else if t.turnSince.IsZero() {
 		t.turnSince, isReleased = now, true
 	}
+
 	if isReleased {
 		t.release = release{seen: now, delay: a.JoinDelay()}
 	}
@@ -165,6 +188,11 @@ func (l *taskList) find(id string) *task {
 	return nil
 }
 
+// filter returns the tasks that pass a test.
+func (l *taskList) filter(passes func(*task) bool) []*task {
+	return slices.DeleteFunc(slices.Clone(l.Tasks), func(t *task) bool { return !passes(t) })
+}
+
 // observe notes the revision of the store. A lower one than before shows a restore that has kept the epoch.
 func (l *taskList) observe(revision int64) {
 	if revision < l.Revision {
@@ -178,6 +206,8 @@ func (l *taskList) observe(revision int64) {
 // prune forgets tasks that the store no longer has, once a restore could not revive them.
 func (l *taskList) prune(now time.Time) {
 	l.Tasks = slices.DeleteFunc(l.Tasks, func(t *task) bool { return !t.isCurrent && !t.Began && now.After(t.Rollout.Expires) })
+
+	// If there are still too many, the oldest go, and those first that the store no longer has.
 	for len(l.Tasks) > maxTasks {
 		i := max(0, slices.IndexFunc(l.Tasks, func(t *task) bool { return !t.isCurrent }))
 		l.Tasks = slices.Delete(l.Tasks, i, i+1)

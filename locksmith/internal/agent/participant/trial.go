@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
@@ -19,18 +20,12 @@ type trial struct {
 }
 
 // trials returns the updates that are done, and whose rollouts are not known to be over.
-func (p *Participant) trials(now time.Time) (found []*task) {
-	for _, t := range p.Tasks {
-		if t.Rollout.Update && t.Progress.State == rollout.Done && t.hasFollowers() && t.Rollout.Ended(now) == "" {
-			found = append(found, t)
-		}
-	}
-	return found
-}
-
-// hasFollowers reports whether other machines may have yet to follow this one.
-func (t *task) hasFollowers() bool {
-	return t.isCurrent && !t.trial.isOver && t.Ended == "" && t.Target.Skipped == nil
+func (p *Participant) trials(now time.Time) []*task {
+	return p.filter(func(t *task) bool {
+		isUpdated := t.Rollout.Update && t.Progress.State == rollout.Done
+		isOver := t.trial.isOver || t.Rollout.Ended(now) != ""
+		return isUpdated && t.takesPart() && !isOver
+	})
 }
 
 // IsOnTrial reports whether the machine is done with the update of a rollout that is not known to be over.
@@ -51,11 +46,11 @@ func (p *Participant) ConfirmTrials(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-func (p *Participant) readRest(ctx context.Context, t *task, now time.Time) (rest rollout.Rest, err error) {
+// readRest asks the store whether other machines have yet to follow, and which versions they want.
+func (p *Participant) readRest(ctx context.Context, t *task, now time.Time) (rollout.Rest, error) {
 	t.trial.readAt = now
-	err = p.InStore(ctx, func(ctx context.Context) (err error) {
-		rest, err = p.openInbox().Rest(ctx, &t.Assignment, p.Running.Platform, now)
-		return err
+	rest, err := setup.Read(ctx, p.Setup, func(ctx context.Context) (rollout.Rest, error) {
+		return p.openInbox().Rest(ctx, &t.Assignment, p.Running.Platform, now)
 	})
 	if err == nil {
 		t.trial.isOver = !rest.IsActive
@@ -82,9 +77,7 @@ func (p *Participant) followTrial(ctx context.Context, t *task, now time.Time) {
 	if err == nil && rest.IsActive {
 		err = p.beginSearch(ctx, t, rest.Wanted, now)
 	}
-	if ctx.Err() == nil {
-		p.Warn("cannot read the rollout of an update that is done", err)
-	}
+	p.WarnUnlessEnded(ctx, "cannot read the rollout of an update that is done", err)
 }
 
 // trialInterval is short for a canary, because a later stage may be waiting for it. The machines of the last stage together

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/proto/coordv1"
@@ -24,13 +25,8 @@ func (t *task) awaitsUpdate() bool { return t.Rollout.Update && t.result() == ""
 func (t *task) needsNoStep() bool { return t.result() != "" && t.result() != rollout.UpdateNeedsReboot }
 
 // updates returns the tasks that have one of these results, and have neither ended nor relapsed.
-func (p *Participant) updates(results ...rollout.UpdateResult) (found []*task) {
-	for _, t := range p.Tasks {
-		if slices.Contains(results, t.result()) && !t.hasEnded() && !t.hasRelapsed() {
-			found = append(found, t)
-		}
-	}
-	return found
+func (p *Participant) updates(results ...rollout.UpdateResult) []*task {
+	return p.filter(func(t *task) bool { return slices.Contains(results, t.result()) && !t.hasEnded() && !t.hasRelapsed() })
 }
 
 // RequestsUpdate reports whether an update was among the last requests.
@@ -50,7 +46,7 @@ func (p *Participant) RunningUpdate() string {
 func (p *Participant) AwaitsReturn() bool {
 	t := p.lastUpdate()
 	isInstalled := t.result() == rollout.UpdateSucceeded || t.result() == rollout.UpdateNeedsReboot
-	isAwaited := t.Ended == "" && t.Target.Skipped == nil && t.Progress.State != rollout.Done
+	isAwaited := t.isExpected() && t.Progress.State != rollout.Done
 	return isInstalled && isAwaited && !t.hasRelapsed()
 }
 
@@ -163,6 +159,8 @@ func (p *Participant) trackUpdate(ctx context.Context, t *task, now time.Time) {
 		p.trackRelapse(t, now)
 		return
 	}
+
+	// A reboot settles what the update has left open.
 	u := &t.Progress.Update
 	if t.awaitsUpdate() {
 		t.BootID = p.BootID
@@ -177,16 +175,20 @@ func (p *Participant) trackUpdate(ctx context.Context, t *task, now time.Time) {
 	if u.Rebooted && u.Result == rollout.UpdateNeedsReboot {
 		u.Result = rollout.UpdateSucceeded
 	}
-	if !t.hasRelapsed() { // a machine that has put off its reboot is on trial too
-		t.Progress.HoldsBack = u.Result == rollout.UpdateNeedsReboot && p.Journal.IsUnhealthy() && t.Target.Skipped == nil
+
+	// A machine that has put off its reboot is on trial too.
+	if !t.hasRelapsed() {
+		isBroken := u.Result == rollout.UpdateNeedsReboot && p.Journal.IsUnhealthy()
+		t.Progress.HoldsBack = isBroken && t.Target.Skipped == nil
 	}
+
 	switch u.Result {
-	case rollout.UpdateRuns, rollout.UpdateFailed:
+	case rollout.UpdateRuns, rollout.UpdateFailed: // the updater reports
 	case rollout.UpdateSucceeded:
 		if p.reboot.State != rollout.Updating {
 			p.trackReturn(ctx, t, now)
 		}
-	default:
+	default: // the update or its reboot is still to come
 		if t.isCurrent || t.Acted {
 			p.trackReboot(ctx, t, now)
 		}
@@ -204,7 +206,9 @@ func (p *Participant) sharePackages(ctx context.Context, t *task) error {
 		t.Progress.Update.Untried = untried
 		t.NewPackages = nil
 	}
-	if !t.Rollout.Update || t.Progress.State != rollout.Done || t.Target.Stage >= t.Rollout.LastStage {
+
+	isUpdated := t.Rollout.Update && t.Progress.State == rollout.Done
+	if !isUpdated || t.Target.Stage >= t.Rollout.LastStage {
 		return nil
 	}
 	installed, err := p.Machine.Packages(ctx)
@@ -236,10 +240,8 @@ func (p *Participant) share(ctx context.Context, t *task, installed []string) er
 
 // findUntried returns the versions that no machine of an earlier stage has run.
 func (p *Participant) findUntried(ctx context.Context, t *task, versions []string) (rollout.Packages, error) {
-	var untried []string
-	err := p.InStore(ctx, func(ctx context.Context) (err error) {
-		untried, err = p.openInbox().Untried(ctx, &t.Assignment, versions)
-		return err
+	untried, err := setup.Read(ctx, p.Setup, func(ctx context.Context) ([]string, error) {
+		return p.openInbox().Untried(ctx, &t.Assignment, versions)
 	})
 	return rollout.PackagesOf(untried), err
 }

@@ -7,6 +7,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
+// A group exists as soon as a machine names it. So a typo in the name would give the machine a group of its own, in which
+// it may reboot at the same time as the machines that it was meant to take turns with.
+
 // groupName is what the store has said about the name of a group.
 type groupName struct {
 	accepted *slots.Group // nil: none yet

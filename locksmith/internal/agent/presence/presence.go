@@ -1,4 +1,5 @@
-// Package presence keeps a machine's status and its position in the queue in the store.
+// Package presence keeps a machine's status and its position in the queue in the store. Both are tied to the lease of one
+// session, so they vanish when the agent stops answering, and other machines then count this one as missing.
 package presence
 
 import (

@@ -63,6 +63,13 @@ func (s *Setup) Warn(message string, err error) {
 	s.warned[message] = fmt.Sprint(err)
 }
 
+// WarnUnlessEnded is Warn for the error of a call that fails too when the agent stops.
+func (s *Setup) WarnUnlessEnded(ctx context.Context, message string, err error) {
+	if ctx.Err() == nil {
+		s.Warn(message, err)
+	}
+}
+
 // Postponed returns why exchanges with the store wait for the next report, or nil. After an outage, thousands of machines
 // come back at once. Each must report before it counts as missing, and the rest of what it has to read takes ten times as long.
 func (s *Setup) Postponed() error {
@@ -94,6 +101,15 @@ func (s *Setup) InStore(ctx context.Context, exchange func(ctx context.Context) 
 		s.OnAnswer()
 	}
 	return err
+}
+
+// Read is [Setup.InStore] for an exchange that has a result.
+func Read[T any](ctx context.Context, s *Setup, read func(context.Context) (T, error)) (result T, err error) {
+	err = s.InStore(ctx, func(ctx context.Context) error {
+		result, err = read(ctx)
+		return err
+	})
+	return result, err
 }
 
 // CheckHealth runs the health checks once.
