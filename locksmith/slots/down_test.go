@@ -125,12 +125,25 @@ func testStandIn(t *testing.T, g *Group) {
 	wantKeys := func(want int64) {
 		t.Helper()
 		if found, err := g.client.Get(t.Context(), g.HoldersPrefix(), clientv3.WithPrefix()); err != nil || found.Count != want {
-			t.Fatalf("an earlier release finds the holders %v, %v, want %d", found, err, want)
+			t.Fatalf("the group has the holder keys %v, %v, want %d", found, err, want)
 		}
 	}
 	unit, m := sibling(g, "unit"), newFakeMonitor(t, g)
 	setPolicy(t, g, Policy{Max: at(3)})
-	restart := grant(t, unit, restartOn(g, "a"))
+	grantWithStandIn := func() *Slot { // as the last release does
+		slot := grant(t, unit, restartOn(g, "a"))
+		standIn := storedRecord{StandsFor: unit.holderKey("a")}
+		standIn.Request, standIn.Phase = Request{ID: "a unit", Group: g.Name(), Stage: MaxStage, TakenBy: TakenByOperator}, Held
+		_, err := g.client.Do(t.Context(), putJSON(g.holderKey(standIn.ID), standIn))
+		testenv.Must(t, err)
+		return slot
+	}
+
+	own := grant(t, unit, restartOn(g, "a"))
+	wantKeys(0)
+	release(t, own)
+
+	restart := grantWithStandIn()
 	m.run(time.Second)
 	wantKeys(1)
 	if state, err := g.State(t.Context()); err != nil || state.Available != 2 || len(state.Holders) != 0 || len(state.AlsoDown) != 1 {
@@ -143,10 +156,10 @@ func testStandIn(t *testing.T, g *Group) {
 		_, err := g.client.Delete(t.Context(), unit.holderKey("a"))
 		testenv.Must(t, err)
 	}
-	grant(t, unit, restartOn(g, "a"))
+	grantWithStandIn()
 	unlock()
 	due := m.review(snapshot(t, g))
-	grant(t, unit, restartOn(g, "a"))
+	grantWithStandIn()
 	testenv.Must(t, due[0](t.Context()))
 	wantKeys(1)
 	unlock()

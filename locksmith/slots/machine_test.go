@@ -107,7 +107,7 @@ func TestList(t *testing.T) {
 			"all limits count missing machines":     testLimitsCountMissing,
 			"a restart is down in both groups":      testRestartCounts,
 			"a restart and a reboot do not overlap": testRestartExcludes,
-			"earlier releases see a restart":        testStandIn,
+			"stand-ins end with their slots":        testStandIn,
 			"the limit 0 stops a holder":            testLimitZeroStops,
 			"a failure without a slot takes one":    testFailWithoutSlot,
 			"canaries outside the queue go first":   testCanaryOutsideQueue,
