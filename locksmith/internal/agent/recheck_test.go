@@ -166,6 +166,24 @@ func TestRecheckReleasesAllSlots(t *testing.T) {
 	}
 }
 
+// A restart that was killed has saved no failure, and no key that the agent polls shows its slot.
+func TestRecheckFindsAKilledRestart(t *testing.T) {
+	inRollouts(t, func(w *world) {
+		c := w.restartCommand()
+		testenv.Must(w, restart.Release(w.Context(), c)) // creates the lock file
+		testenv.Must(w, os.Chtimes(filepath.Join(c.LockDir, "restart-"+c.Group.Name()+".lock"), noon, noon))
+		w.recheckFor(time.Minute)
+
+		slot, err := c.Group.Acquire(w.Context(), c.Want())
+		testenv.Must(w, err)
+		testenv.Must(w, slot.SetPhase(w.Context(), slots.Rebooting, c.BootID, ""))
+		if err := restart.Release(w.Context(), c); !errors.Is(err, restart.ErrKept) {
+			w.Fatalf("the clean-up returned %v", err)
+		}
+		w.keepsRestartSlot(false, "does not know the checks")
+	})
+}
+
 func TestRecheckFailsClosed(t *testing.T) {
 	for name, test := range map[string]struct {
 		note string
