@@ -65,7 +65,7 @@ type crowd struct {
 type crowdMachine struct {
 	meter
 	index   int
-	state   atomic.Value // string: of its agent
+	state   atomic.Value // slots.AgentState
 	reboots atomic.Int64
 }
 
@@ -257,7 +257,7 @@ func (c *crowd) await(what string, done func() bool) {
 
 func (c *crowd) count(state State) (n int) {
 	for _, m := range c.machines {
-		if m.state.Load() == state.String() {
+		if m.state.Load() == states[state].name {
 			n++
 		}
 	}

@@ -3,156 +3,91 @@ package agent
 import (
 	"cmp"
 	"slices"
+
+	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// This file has the states of the agent, and the transitions between them. [Agent.transition] allows no other.
 
 // State is a state of the agent.
 type State int
 
-// The states, from the request for a reboot to the return.
+// The states, from the request for a reboot to the return. A test compares their comments with docs/reference/agent.md.
 const (
+	// Starting: the agent looks for a slot of this machine.
 	Starting State = iota
+	// Idle: no reboot is requested.
 	Idle
+	// Closed: a reboot is requested; the window is closed, the jitter is not over, a rollout begins later, or a job is running.
 	Closed
+	// Blocked: a blocker, a paused rollout or the policy forbids the reboot, an update is not prepared yet, or the agent has stopped trying.
 	Blocked
+	// Queued: the machine waits for a slot.
 	Queued
+	// Holding: the machine has a slot; logged-in users get their warning.
 	Holding
+	// Rechecking: the package manager checks that the prepared update can still be installed.
 	Rechecking
+	// Draining: the hooks before the reboot run.
 	Draining
+	// Drained: the hooks have run, and do not run again while the store gives no answer.
 	Drained
+	// Updating: the agent checks everything again, runs the update to its end, and asks whether it needs a reboot.
 	Updating
+	// ClearedToUpdate: the last check has passed; only the brakes can stop the update.
 	ClearedToUpdate
+	// Installing: the update has begun; the journal says how far it is.
 	Installing
+	// Rebooting: the agent checks everything again and asks logind to reboot.
 	Rebooting
+	// ClearedToReboot: the last check has passed; only the brakes can stop the reboot.
 	ClearedToReboot
+	// Asked: logind gave no clear answer; the machine may still go down.
 	Asked
+	// Gone: the machine shuts down.
 	Gone
+	// ShuttingDown: logind has confirmed the shutdown, so the agent can notice a cancellation.
 	ShuttingDown
+	// Verifying: the machine is back or updated; health checks and the hooks after the reboot run.
 	Verifying
+	// Failed: the machine was not healthy in time, runs the old kernel, or its update has failed; it keeps its slot.
 	Failed
+	// GivingUp: the reboot was cancelled; the hooks after the reboot run, and the slot is released once the machine is healthy.
 	GivingUp
+	// BackingOff: the reboot failed; the agent waits before it tries again.
 	BackingOff
 )
 
-// states is the table of the state machine. Tests compare it with the package comment and with docs/reference/agent.md.
+// states is the table of the state machine. A test compares it with the package comment.
 var states = [...]struct {
-	name, means string
-	partOf      State // of a substate: the state that operators see instead
-	next        []State
+	name   slots.AgentState // that of a substate never reaches the store
+	partOf State            // of a substate: the state that operators see instead
+	next   []State
 }{
-	Starting: {
-		name:  "starting",
-		means: "the agent looks for a slot of this machine",
-		next:  []State{Idle, Holding, Draining, Updating, Installing, Rebooting, Verifying, Failed, GivingUp},
-	},
-	Idle: {
-		name:  "idle",
-		means: "no reboot is requested",
-		next:  []State{Closed, Blocked, Queued, Holding, Verifying},
-	},
-	Closed: {
-		name:  "closed",
-		means: "a reboot is requested; the window is closed, the jitter is not over, a rollout begins later, or a job is running",
-		next:  []State{Idle, Blocked, Queued, Holding, Verifying},
-	},
-	Blocked: {
-		name:  "blocked",
-		means: "a blocker, a paused rollout or the policy forbids the reboot, an update is not prepared yet, or the agent has stopped trying",
-		next:  []State{Idle, Closed, Queued, Holding, Verifying},
-	},
-	Queued: {
-		name:  "queued",
-		means: "the machine waits for a slot",
-		next:  []State{Idle, Closed, Blocked, Holding, Verifying},
-	},
-	Holding: {
-		name:  "holding",
-		means: "the machine has a slot; logged-in users get their warning",
-		next:  []State{Rechecking, Draining, GivingUp},
-	},
-	Rechecking: {
-		name:   "rechecking",
-		partOf: Holding,
-		means:  "the package manager checks that the prepared update can still be installed",
-		next:   []State{Holding},
-	},
-	Draining: {
-		name:  "draining",
-		means: "the hooks before the reboot run",
-		next:  []State{Drained, GivingUp},
-	},
-	Drained: {
-		name:   "drained",
-		partOf: Draining,
-		means:  "the hooks have run, and do not run again while the store gives no answer",
-		next:   []State{Updating, Rebooting, GivingUp},
-	},
-	Updating: {
-		name:  "updating",
-		means: "the agent checks everything again, runs the update to its end, and asks whether it needs a reboot",
-		next:  []State{ClearedToUpdate, GivingUp},
-	},
-	ClearedToUpdate: {
-		name:   "cleared to update",
-		partOf: Updating,
-		means:  "the last check has passed; only the brakes can stop the update",
-		next:   []State{Installing, Updating, Rebooting, GivingUp},
-	},
-	Installing: {
-		name:   "installing",
-		partOf: Updating,
-		means:  "the update has begun; the journal says how far it is",
-		next:   []State{Rebooting, Verifying, GivingUp},
-	},
-	Rebooting: {
-		name:  "rebooting",
-		means: "the agent checks everything again and asks logind to reboot",
-		next:  []State{ClearedToReboot, GivingUp},
-	},
-	ClearedToReboot: {
-		name:   "cleared to reboot",
-		partOf: Rebooting,
-		means:  "the last check has passed; only the brakes can stop the reboot",
-		next:   []State{Gone, Asked, Rebooting, GivingUp},
-	},
-	Asked: {
-		name:  "asked",
-		means: "logind gave no clear answer; the machine may still go down",
-		next:  []State{GivingUp},
-	},
-	Gone: {
-		name:  "gone",
-		means: "the machine shuts down",
-		next:  []State{ShuttingDown},
-	},
-	ShuttingDown: {
-		name:   "shutting down",
-		partOf: Gone,
-		means:  "logind has confirmed the shutdown, so the agent can notice a cancellation",
-		next:   []State{GivingUp},
-	},
-	Verifying: {
-		name:  "verifying",
-		means: "the machine is back or updated; health checks and the hooks after the reboot run",
-		next:  []State{Idle, Failed},
-	},
-	Failed: {
-		name:  "failed",
-		means: "the machine was not healthy in time, runs the old kernel, or its update has failed; it keeps its slot",
-		next:  []State{Idle, Holding},
-	},
-	GivingUp: {
-		name:  "giving up",
-		means: "the reboot was cancelled; the hooks after the reboot run, and the slot is released once the machine is healthy",
-		next:  []State{Idle, BackingOff, Holding, Verifying},
-	},
-	BackingOff: {
-		name:  "backing off",
-		means: "the reboot failed; the agent waits before it tries again",
-		next:  []State{Idle, Verifying},
-	},
+	Starting:        {name: slots.AgentStarting, next: []State{Idle, Holding, Draining, Updating, Installing, Rebooting, Verifying, Failed, GivingUp}},
+	Idle:            {name: slots.AgentIdle, next: []State{Closed, Blocked, Queued, Holding, Verifying}},
+	Closed:          {name: slots.AgentClosed, next: []State{Idle, Blocked, Queued, Holding, Verifying}},
+	Blocked:         {name: slots.AgentBlocked, next: []State{Idle, Closed, Queued, Holding, Verifying}},
+	Queued:          {name: slots.AgentQueued, next: []State{Idle, Closed, Blocked, Holding, Verifying}},
+	Holding:         {name: slots.AgentHolding, next: []State{Rechecking, Draining, GivingUp}},
+	Rechecking:      {name: "rechecking", partOf: Holding, next: []State{Holding}},
+	Draining:        {name: slots.AgentDraining, next: []State{Drained, GivingUp}},
+	Drained:         {name: "drained", partOf: Draining, next: []State{Updating, Rebooting, GivingUp}},
+	Updating:        {name: slots.AgentUpdating, next: []State{ClearedToUpdate, GivingUp}},
+	ClearedToUpdate: {name: "cleared to update", partOf: Updating, next: []State{Installing, Updating, Rebooting, GivingUp}},
+	Installing:      {name: "installing", partOf: Updating, next: []State{Rebooting, Verifying, GivingUp}},
+	Rebooting:       {name: slots.AgentRebooting, next: []State{ClearedToReboot, GivingUp}},
+	ClearedToReboot: {name: "cleared to reboot", partOf: Rebooting, next: []State{Gone, Asked, Rebooting, GivingUp}},
+	Asked:           {name: slots.AgentAsked, next: []State{GivingUp}},
+	Gone:            {name: slots.AgentGone, next: []State{ShuttingDown}},
+	ShuttingDown:    {name: "shutting down", partOf: Gone, next: []State{GivingUp}},
+	Verifying:       {name: slots.AgentVerifying, next: []State{Idle, Failed}},
+	Failed:          {name: slots.AgentFailed, next: []State{Idle, Holding}},
+	GivingUp:        {name: slots.AgentGivingUp, next: []State{Idle, BackingOff, Holding, Verifying}},
+	BackingOff:      {name: slots.AgentBackingOff, next: []State{Idle, Verifying}},
 }
 
-func (s State) String() string { return states[s].name }
+func (s State) String() string { return string(states[s].name) }
 
 // published returns the state that the status, the log and the metrics show for s.
 func (s State) published() State { return cmp.Or(states[s].partOf, s) }

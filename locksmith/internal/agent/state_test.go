@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/coordd/coordd/e2e/testenv"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 )
 
@@ -20,11 +22,21 @@ func TestDocsHaveTheTable(t *testing.T) {
 	}
 	want := "| State | Meaning |\n|---|---|\n"
 	for _, s := range publishedStates() {
-		want += fmt.Sprintf("| %s | %s |\n", s, states[s].means)
+		want += fmt.Sprintf("| %s | %s |\n", s, meaning(t, s))
 	}
 	if !strings.Contains(string(docs), "\n\n"+want+"\n") {
 		t.Errorf("docs/reference/agent.md must have this table:\n\n%s", want)
 	}
+}
+
+// meaning returns what the comment of a state's constant says, or "".
+func meaning(t *testing.T, s State) string {
+	source, err := os.ReadFile("state.go")
+	testenv.Must(t, err)
+	if found := regexp.MustCompile(`\t// ` + identifier(s) + `: (.*)\.\n`).FindSubmatch(source); found != nil {
+		return string(found[1])
+	}
+	return ""
 }
 
 // identifier returns the name of a state's constant.
@@ -61,7 +73,7 @@ func TestPackageCommentHasTheTransitions(t *testing.T) {
 func TestTransitions(t *testing.T) {
 	entered := map[State]bool{Starting: true}
 	for s, state := range states {
-		if state.name == "" || state.means == "" {
+		if state.name == "" || meaning(t, State(s)) == "" {
 			t.Errorf("state %d has no name or no meaning", s)
 		}
 		if len(state.next) == 0 {
