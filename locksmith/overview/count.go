@@ -1,9 +1,8 @@
 package overview
 
-import (
-	"github.com/coordd/coordd/locksmith/operator/plan"
-	"github.com/coordd/coordd/locksmith/slots"
-)
+import "github.com/coordd/coordd/locksmith/operator/plan"
+
+// This file counts the machines of a fleet for the summary of the status.
 
 // census counts each machine once, although a machine that restarts a unit is also in the plan of the unit's group.
 type census map[machineKey]activity
@@ -21,29 +20,17 @@ const (
 	down
 )
 
-// add notes the machines of a plan. queue is that of the plan's group.
-func (c census) add(p *plan.Plan, queue []slots.Request) {
-	queued := map[string]*slots.Request{}
-	for i := range queue {
-		queued[queue[i].ID] = &queue[i]
-	}
-
+// add notes the machines of a plan.
+func (c census) add(p *plan.Plan) {
 	for i := range p.Machines {
 		m := &p.Machines[i]
-		var record *slots.Request
-		if m.Holder != nil {
-			record = &m.Holder.Request
-		}
-		if m.IsGuestOf(p.Group) && record.IsDefaultLock() { // the plan of its own group has it too
+		if m.IsGuestOf(p.Group) && m.Holder.IsDefaultLock() { // the plan of its own group has it too
 			continue
-		}
-		if m.Standing == plan.Next || m.Standing == plan.Waits {
-			record = queued[m.ID]
 		}
 
 		key := machineKey{p.Group, m.ID, m.Hostname}
-		if record != nil && record.RestartedUnit() != "" {
-			key.group = record.Home
+		if m.Request != nil && m.Request.RestartedUnit() != "" {
+			key.group = m.Request.Home
 		}
 		c[key] = max(c[key], activityOf(m))
 	}

@@ -75,8 +75,8 @@ func TestMachineThatRestartsCountsOnce(t *testing.T) {
 			redis: {Queue: []slots.Request{restart("a", redis, home, slots.Waiting).Request, restart("b", redis, home, slots.Waiting).Request}},
 		}}
 		machines := census{}
-		for group, view := range fleet.Groups {
-			machines.add(plan.Of(fleet, group, now), view.Queue)
+		for group := range fleet.Groups {
+			machines.add(plan.Of(fleet, group, now))
 		}
 
 		var o Overview

@@ -96,7 +96,7 @@ func (b *builder) add(m Machine) {
 	for _, e := range b.entries[m.ID] {
 		if e.Identity().Is(m.Identity()) {
 			m.Kernel, m.OS, m.KernelBefore, m.OSBefore = e.Kernel, e.OS, e.KernelBefore, e.OSBefore
-			m.Rebooted, m.Updated = e.Rebooted, e.Updated
+			m.Rebooted, m.Updated, m.Member = e.Rebooted, e.Updated, e.Member
 			if m.Unhealthy && e.Unhealthy {
 				m.UnhealthySince = e.Seen
 			}
@@ -145,7 +145,7 @@ func (b *builder) addAbsent(absences []slots.Absence) {
 	for _, a := range absences {
 		m := Machine{
 			ID: a.ID, Hostname: a.Hostname, Zone: a.Zone, Stage: a.Stage, Priority: a.Priority, Standing: Silent, Wanted: a.Wanted,
-			Down: b.isDown.Get(a.Identity()), Failed: a.Failed, Unhealthy: a.Unhealthy, Member: a.Member,
+			Down: b.isDown.Get(a.Identity()), Failed: a.Failed, Unhealthy: a.Unhealthy,
 			HasNamesake: a.Hostname != "" && isAlive[a.Hostname], Forget: a.Obstacle().ForgetCommand(),
 		}
 		if a.Missing {
@@ -167,12 +167,14 @@ func (b *builder) addAbsent(absences []slots.Absence) {
 	}
 }
 
+func asking(r *slots.Request, standing Progress) Machine {
+	return Machine{ID: r.ID, Hostname: r.Hostname, Zone: r.Zone, Stage: r.Stage, Priority: r.Priority, Standing: standing, Request: r}
+}
+
 // waiting returns a machine in the queue. a is nil if it has no agent.
 func waiting(r *slots.Request, a *slots.Status, verdict slots.Verdict) Machine {
-	m := Machine{
-		ID: r.ID, Hostname: r.Hostname, Zone: r.Zone, Stage: r.Stage, Priority: r.Priority,
-		Standing: Next, Phase: slots.Waiting, Since: r.Since, Wanted: r.Reason,
-	}
+	m := asking(r, Next)
+	m.Phase, m.Since, m.Wanted = slots.Waiting, r.Since, r.Reason
 	if len(verdict) > 0 {
 		m.Standing = Waits
 		m.because(verdict[0].Reason())

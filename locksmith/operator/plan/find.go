@@ -135,13 +135,10 @@ func IDOf(ctx context.Context, g *slots.Group, name string) (string, error) {
 		}
 	}
 
-	switch len(ids) {
-	case 0:
+	if len(ids) == 0 {
 		return name, nil
-	case 1:
-		return ids[0], nil
 	}
-	return "", severalIDs(name, ids)
+	return onlyID(name, ids)
 }
 
 // FindSlot finds the slot of a machine by its id or its host name, with or without the domain. It returns [slots.ErrNotHeld] if
@@ -167,13 +164,11 @@ func FindSlot(ctx context.Context, g *slots.Group, name string) (*slots.Slot, er
 		}
 	}
 
-	switch len(ids) {
-	case 0:
-		return nil, slots.ErrNotHeld
-	case 1:
-		return g.Find(ctx, ids[0])
+	id, err := onlyID(name, ids)
+	if err != nil {
+		return nil, err
 	}
-	return nil, severalIDs(name, ids)
+	return g.Find(ctx, id)
 }
 
 // FindDefaultLock returns the default lock of the machine of a group that has this ID or host name. With orUnlisted, the name may
@@ -193,13 +188,10 @@ func FindDefaultLock(s *slots.Snapshot, group, name string, orUnlisted bool) (*s
 		}
 	}
 
-	switch len(found) {
-	case 0:
-		return nil, slots.ErrNotHeld
-	case 1:
-		return &found[0], nil
+	if _, err := onlyID(name, ids); err != nil {
+		return nil, err
 	}
-	return nil, severalIDs(name, ids)
+	return &found[0], nil
 }
 
 // isListed reports whether any group lists a machine with this ID.

@@ -1,14 +1,16 @@
 package plan
 
 import (
+	"cmp"
 	"context"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/slots"
 )
+
+// This file says when machines will get their slots. It sets up the simulation of simulate.go from the present state of a fleet.
 
 const (
 	maxTurns = 1000 // of a forecast
@@ -53,55 +55,33 @@ func ReadForecastWith(ctx context.Context, g *slots.Group, fleet *slots.Snapshot
 }
 
 func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now time.Time) *Forecast {
-	f := &Forecast{Each: each, Turns: []Turn{}}
-	g := snapshot.Groups[group]
-	if g == nil {
-		return f
-	}
+	g := cmp.Or(snapshot.Groups[group], &slots.GroupView{})
 
-	// The simulation moves the machines in the queue, those behind a window, and the holders that should be back soon.
-	facts := snapshot.Facts(group)
-	s := &simulation{group: group, each: each, now: now}
-	moves := machine.Index[bool]{}
+	// The machines in the queue ask now, and those behind a window ask when it opens.
+	sc := Scenario{Group: group, Each: each}
 	for _, r := range g.Queue[:min(len(g.Queue), maxTurns)] {
-		s.queue = append(s.queue, &r)
-		moves.Set(r.Identity(), true)
+		sc.Asking = append(sc.Asking, Arrival{r, now})
 	}
-	s.expect(behindWindows(g.Agents))
-	for _, o := range s.expected {
-		moves.Set(o.Identity(), true)
+	sc.Asking = append(sc.Asking, behindWindows(g.Agents)...)
+
+	// Those get out of the way, and so do the holders that should be back soon.
+	moves := machine.Index[bool]{}
+	for _, a := range sc.Asking {
+		moves.Set(a.Identity(), true)
 	}
-	for _, o := range facts.Down {
-		if o.Slot == nil || o.Group != group {
-			continue
+	for _, r := range g.Holders {
+		isInTime := each > 0 && now.Sub(r.Since) <= Overdue*each
+		moves.Set(r.Identity(), isInTime && !HasFailed(&r))
+	}
+	sc.Stays = func(o *slots.Obstacle) bool {
+		if o.Cause == slots.Unhealthy { // nobody knows whether a reboot repairs it
+			return true
 		}
-		isInTime := each > 0 && now.Sub(o.Since) <= Overdue*each
-		if isInTime && !HasFailed(o.Slot) {
-			s.away = append(s.away, o)
-			moves.Set(o.Identity(), true)
-		}
+		return o.Group != group || !moves.Get(o.Identity())
 	}
 
-	// All others stay in the way. So do unhealthy machines, because nobody knows whether a reboot repairs them.
-	facts.Down = slices.DeleteFunc(facts.Down, func(o *slots.Obstacle) bool { return slices.Contains(s.away, o) })
-	facts.Awaited = slices.DeleteFunc(facts.Awaited, func(o *slots.Obstacle) bool {
-		return o.Group == group && o.Cause != slots.Unhealthy && moves.Get(o.Identity())
-	})
-	s.facts = facts
-
-	for _, goes := range s.steps {
-		for _, r := range goes {
-			f.Turns = append(f.Turns, Turn{r.ID, r.Hostname, s.now.UTC()})
-		}
-		if len(f.Turns) >= maxTurns {
-			f.Turns = f.Turns[:maxTurns]
-			break
-		}
-		if each == 0 { // nobody knows when these return
-			facts.Down, s.away = append(facts.Down, s.away...), nil
-		}
-	}
-	return f
+	turns, _ := sc.Run(snapshot, now)
+	return &Forecast{Each: each, Turns: append([]Turn{}, turns[:min(len(turns), maxTurns)]...)}
 }
 
 // behindWindows returns the first machines that will join the queue when their windows open.
@@ -115,11 +95,53 @@ func behindWindows(agents []slots.Status) (closed []Arrival) {
 	}
 
 	slices.SortStableFunc(closed, func(a, b Arrival) int { return a.At.Compare(b.At) })
-	closed = closed[:min(len(closed), maxTurns)]
-	for i := range closed {
-		closed[i].Position = math.MaxInt64 - int64(len(closed)-i) // behind all that are in the queue
+	return closed[:min(len(closed), maxTurns)]
+}
+
+// Scenario is a forecast whose caller says which machines will ask for a slot, and which will stay in the way. It has no
+// limit of turns, so it also tells which machines never get a slot.
+type Scenario struct {
+	Group   string          // of the slots
+	Each    time.Duration   // how long a machine holds its slot; with 0, none gives it back
+	Asking  []Arrival       // of equal ones, the first goes first
+	Awaited []slots.Request // want a slot and never join the queue
+
+	// Stays reports whether a machine that is in the way now will remain so. Of the others, those that are down come back
+	// after the time Each, and nobody waits for the rest.
+	Stays func(*slots.Obstacle) bool
+}
+
+// Run returns when machines get a slot, the earliest first, and the verdicts on those that get none.
+func (sc *Scenario) Run(snapshot *slots.Snapshot, now time.Time) (turns []Turn, never []slots.Turn) {
+	facts := snapshot.Facts(sc.Group)
+	s := &simulation{group: sc.Group, each: sc.Each, now: now}
+	s.facts = facts.Without(func(o *slots.Obstacle) bool { return !sc.Stays(o) })
+	s.away = slices.DeleteFunc(facts.Down, sc.Stays)
+	for i := range sc.Awaited {
+		s.facts.Awaited = append(s.facts.Awaited, sc.Awaited[i].InQueue())
 	}
-	return closed
+
+	asking := slices.Clone(sc.Asking)
+	for i := range asking {
+		asking[i].Group, asking[i].Position = sc.Group, int64(i+1)
+	}
+	s.expect(asking)
+
+	for _, goes := range s.steps {
+		for _, r := range goes {
+			turns = append(turns, Turn{r.ID, r.Hostname, s.now.UTC()})
+		}
+		if sc.Each == 0 {
+			s.facts.Down, s.away = append(s.facts.Down, s.away...), nil
+		}
+	}
+	return turns, s.remaining()
+}
+
+// ReadUsual returns how long the machines of a group usually hold a slot, or 0 if the history does not tell.
+func ReadUsual(ctx context.Context, g *slots.Group) (time.Duration, error) {
+	events, err := g.History(ctx, maxExplainedEvents)
+	return usualReboot(events), err
 }
 
 // usualReboot returns the median time from a grant to a healthy return, or 0 if the events have none.

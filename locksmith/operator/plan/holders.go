@@ -87,10 +87,9 @@ func interruption(home *slots.GroupView, r *slots.Record) string {
 }
 
 func withSlot(r *slots.Record) Machine {
-	return Machine{
-		ID: r.ID, Hostname: r.Hostname, Zone: r.Zone, Stage: r.Stage, Priority: r.Priority,
-		Standing: Holds, Phase: r.Phase, Since: r.PhaseSince, Holder: r, Down: true,
-	}
+	m := asking(&r.Request, Holds)
+	m.Phase, m.Since, m.Holder, m.Down = r.Phase, r.PhaseSince, r, true
+	return m
 }
 
 // holder returns the machine that has a slot. a is nil if it has no agent.

@@ -62,8 +62,9 @@ type Machine struct {
 	UnhealthySince time.Time `json:"unhealthy_since,omitzero"` // or earlier
 	Forgotten      bool      `json:"forgotten,omitempty"`      // nobody waits for it until it has recovered
 
-	Member      string `json:"-"` // of the store, which a silent or missing machine has run
-	HasNamesake bool   `json:"-"` // it is silent or missing, and an agent with another machine id has its host name
+	Request     *slots.Request `json:"-"` // with which it holds a slot or waits in the queue
+	Member      string         `json:"-"` // of the store, as the list has it
+	HasNamesake bool           `json:"-"` // it is silent or missing, and an agent with another machine id has its host name
 
 	// Forget is the command that takes a silent or missing machine off the list.
 	Forget string `json:"forget_command,omitempty"`

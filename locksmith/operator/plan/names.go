@@ -35,8 +35,15 @@ func nameError(name string, found []Machine) *NameError {
 	return &NameError{len(found), fmt.Sprintf("%q may be any of %s", name, strings.Join(names, ", "))}
 }
 
-func severalIDs(name string, ids []string) *NameError {
-	return &NameError{len(ids), fmt.Sprintf("several machines are named %q: use one of the ids %s", name, strings.Join(ids, ", "))}
+// onlyID returns the id of the one slot or machine that has a name. It returns [slots.ErrNotHeld] if there is none.
+func onlyID(name string, ids []string) (string, error) {
+	switch len(ids) {
+	case 0:
+		return "", slots.ErrNotHeld
+	case 1:
+		return ids[0], nil
+	}
+	return "", &NameError{len(ids), fmt.Sprintf("several machines are named %q: use one of the ids %s", name, strings.Join(ids, ", "))}
 }
 
 // find returns the machines that a person may mean by name: those with that id or host

@@ -53,11 +53,6 @@ func forgetAdvice(group string, m *plan.Machine) Advice {
 	return Advice{"if it is gone for good or no longer runs an agent", m.ForgetCommand(group)}
 }
 
-// UpdateCommand returns the command that updates a group now.
-func UpdateCommand(group string) string {
-	return "locksmithctl rollout start --group " + input.ShellWord(group) + " --update"
-}
-
 // UnlockCommand returns the command that releases a slot.
 func UnlockCommand(r *slots.Record) string { return slots.UnlockCommand(r.Group, r.Name()) }
 

@@ -48,6 +48,9 @@ func (j *judge) expectTarget(t target) {
 	}
 	r := j.request(t.Machine)
 	r.Priority = t.seen.Priority
+	if j.Unit == "" { // its member of the store goes down with it
+		r.Member = t.seen.Member
+	}
 	j.scenario.Asking = append(j.scenario.Asking, plan.Arrival{Request: r, At: asks})
 }
 

@@ -36,7 +36,6 @@ type judge struct {
 	pending   machine.Index[*Machine]
 	stage     int                      // the earliest one with a pending target
 	relapsed  []string                 // the targets that have failed again after their update, and hold the others back
-	members   machine.Index[string]    // the members of the store that go down with the targets
 	openings  machine.Index[time.Time] // see firstOpenings
 	monitored bool                     // some agent is alive, and confirms that silent machines are missing
 
@@ -57,7 +56,7 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 	j := &judge{
 		Report: r, view: v, fleet: fleet, stuckAfter: time.Duration(v.StuckAfterSeconds) * time.Second,
 		plan: plan.Of(fleet, v.Group, r.Now), planned: machine.Index[*plan.Machine]{},
-		pending: machine.Index[*Machine]{}, members: machine.Index[string]{},
+		pending:  machine.Index[*Machine]{},
 		openings: firstOpenings(fleet.Groups[v.Group], later(r.Now, r.Begins), v.Expires),
 	}
 	j.scenario = plan.Scenario{
@@ -65,11 +64,6 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 		Stays: func(o *slots.Obstacle) bool { return j.diagnoseObstacle(o) != nil },
 	}
 
-	if g := fleet.Groups[v.Group]; g != nil && v.Unit == "" {
-		for _, m := range g.Machines {
-			j.members.Set(m.Identity(), m.Member)
-		}
-	}
 	for i, m := range j.plan.Machines {
 		j.planned.Set(m.Identity(), &j.plan.Machines[i])
 	}
@@ -139,8 +133,7 @@ type target struct {
 // request returns the request with which a target asks for its slot.
 func (j *judge) request(m *Machine) slots.Request {
 	r := slots.Request{
-		ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Member: j.members.Get(m.Identity()),
-		Group: j.scenario.Group, Since: j.Begins, ForRollout: true,
+		ID: m.ID, Hostname: m.Hostname, Zone: m.Zone, Stage: m.Stage, Group: j.scenario.Group, Since: j.Begins, ForRollout: true,
 	}
 	if j.Unit != "" {
 		r.Home = j.Group
