@@ -1,6 +1,7 @@
 package slots
 
 import (
+	"cmp"
 	"errors"
 	"net/url"
 	"slices"
@@ -13,13 +14,23 @@ import (
 // This file turns the keys of the store into a [Snapshot]. A value that cannot be read does not fail the read. It goes into
 // Snapshot.Damaged, and [Snapshot.Stops] says whether that blocks grants.
 
-// add adds the values of one answer.
-func (s *Snapshot) add(prefix string, page *pb.RangeResponse) {
-	for _, kv := range page.Kvs {
-		if damage := s.addValue(strings.TrimPrefix(string(kv.Key), prefix), kv); damage != nil {
-			s.Damaged = append(s.Damaged, damage)
+// add adds the values of some answers, and returns s.
+func (s *Snapshot) add(prefix string, answers ...*pb.RangeResponse) *Snapshot {
+	for _, answer := range answers {
+		for _, kv := range answer.Kvs {
+			if damage := s.addValue(strings.TrimPrefix(string(kv.Key), prefix), kv); damage != nil {
+				s.Damaged = append(s.Damaged, damage)
+			}
 		}
 	}
+
+	// CoreOS's clients search the holders by bisection. Their keys are escaped, and so in another order.
+	for _, g := range s.Groups {
+		slices.SortFunc(g.Holders, func(a, b Record) int { return cmp.Compare(a.ID, b.ID) })
+		slices.SortStableFunc(g.Queue, CompareInQueue)
+		s.applyClaims(g)
+	}
+	return s
 }
 
 // The parts of the key space that a snapshot can have. One that begins with another comes before it.

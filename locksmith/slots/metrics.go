@@ -82,6 +82,7 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
+
 	missing := map[string]missingMachines{}
 	for _, g := range c.shown(ctx) {
 		values, err := g.measure(ctx, missing)
@@ -92,6 +93,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(c.gauges[i], prometheus.GaugeValue, float64(value), g.group)
 		}
 	}
+
 	for group, m := range missing {
 		out <- prometheus.MustNewConstMetric(c.missing, prometheus.GaugeValue, float64(m.count), group)
 		if len(m.some) > 0 {
@@ -135,10 +137,9 @@ func (g *Group) measure(ctx context.Context, missing map[string]missingMachines)
 	if err != nil {
 		return nil, err
 	}
-	waiting, own, marks, s := found[0].Count, found[1], found[2].Kvs, newSnapshot(0)
-	for _, answer := range found[3:] {
-		s.add(g.prefix, answer)
-	}
+	waiting, own, marks, s := found[0].Count, found[1], found[2].Kvs, newSnapshot(0).add(g.prefix, found[3:]...)
+
+	// Of other groups, only the first marks were read. Of its own, the count is exact.
 	for group, some := range g.markedIn(marks) {
 		if count := int64(len(some)); count > missing[group].count {
 			missing[group] = missingMachines{count, some}
@@ -161,6 +162,7 @@ func (g *Group) markedIn(marks []*mvccpb.KeyValue) map[string][]*Absence {
 	return found
 }
 
+// valuesOf returns the values of the gauges, in the order of collector.gauges.
 func valuesOf(s *Snapshot, group string, waiting int64) []int64 {
 	var held, failed, paused, oldest int64
 	for _, r := range s.Holders() {
@@ -175,6 +177,7 @@ func valuesOf(s *Snapshot, group string, waiting int64) []int64 {
 			failed++
 		}
 	}
+
 	terms := s.terms(group)
 	if cmp.Or(terms.Standing.Pause, s.Standing.Pause) != nil {
 		paused = 1

@@ -187,10 +187,7 @@ func (w *Waiter) lookAtQueue(ctx context.Context, want Request, now time.Time) *
 	w.queueLength = int(found[0].Count)
 
 	// The soak must begin when a canary returns, and not when this machine is called.
-	standings := newSnapshot(revision)
-	for _, answer := range found[3:] {
-		standings.add(g.prefix, answer)
-	}
+	standings := newSnapshot(revision).add(g.prefix, found[3:]...)
 	g.skew.noteReturns(standings.group(g.group), now)
 	if want.followsCanaries() {
 		g.homeSkew.noteReturns(standings.group(want.Home), now)

@@ -35,8 +35,7 @@ type Policy struct {
 	// earlier stage, and after its own request for a reboot.
 	SoakSeconds int64 `json:"soak_seconds,omitempty"`
 
-	// CountMissing says that an operator has asked for the default of [Policy.CountsMissing]. Agents of earlier releases count
-	// missing machines only then.
+	// CountMissing says that an operator has asked for the default of [Policy.CountsMissing].
 	CountMissing bool `json:"count_missing,omitempty"`
 	// IgnoreMissing is the opt-out. Only a key of its own can set it.
 	IgnoreMissing bool `json:"-"`
@@ -87,6 +86,7 @@ func (p *Policy) Check(ofGroup bool) error {
 	if limits := (Policy{Max: p.Max, PerZone: p.PerZone, Zones: p.Zones}); !ofGroup && *p != limits {
 		return fmt.Errorf("slots: policy of the cluster: %w: it has only max, per_zone and zones", ErrPolicy)
 	}
+
 	limits := []struct {
 		name  string
 		value int
@@ -98,6 +98,8 @@ func (p *Policy) Check(ofGroup bool) error {
 			return err
 		}
 	}
+
+	// A policy that releases slots needs a time, and no other policy has one.
 	releases := p.DeadHolder == ReleaseAfter || p.DeadHolder == ReleaseIfAbsent
 	switch {
 	case !releases && cmp.Or(p.DeadHolder, Hold) != Hold:
@@ -107,6 +109,7 @@ func (p *Policy) Check(ofGroup bool) error {
 	case !releases && p.DeadAfterSeconds != 0:
 		return fmt.Errorf("slots: dead_after_seconds: %w: it needs dead_holder %q or %q", ErrPolicy, ReleaseAfter, ReleaseIfAbsent)
 	}
+
 	if err := inRange("dead_after_seconds of", p.DeadAfterSeconds, maxSeconds, ErrPolicy); err != nil {
 		return err
 	}
@@ -122,7 +125,8 @@ func (p *Policy) MaxOr(none int) int { return *cmp.Or(p.Max, &none) }
 // BreakerOr returns the limit of the circuit breaker, or none if it is not set.
 func (p *Policy) BreakerOr(none int) int { return *cmp.Or(p.Breaker, &none) }
 
-// strictness has one number for each setting of a policy. A higher one allows fewer reboots.
+// strictness has one number for each setting of a policy. A higher one allows fewer reboots. A full store accepts only
+// changes that lower none of them.
 type strictness [10]int64
 
 func (p *Policy) strictness(ofGroup bool) strictness {
@@ -131,6 +135,8 @@ func (p *Policy) strictness(ofGroup bool) strictness {
 	if ofGroup {
 		slots = p.MaxOr(DefaultMax)
 	}
+
+	// A lower limit is stricter, but 0 means none.
 	limit := func(n int) int64 { return -int64(cmp.Or(n, unlimited)) }
 	keeps := map[DeadHolder]int64{ReleaseAfter: -2, ReleaseIfAbsent: -1}[p.DeadHolder]
 	isSet := map[bool]int64{true: 1}

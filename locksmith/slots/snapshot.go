@@ -1,7 +1,6 @@
 package slots
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -119,6 +118,7 @@ func (t *operation) readPages(parts []string) (*Snapshot, error) {
 		return nil, err
 	}
 
+	var pages []*pb.RangeResponse
 	for _, part := range parts {
 		for from, end := t.prefix+part, clientv3.GetPrefixRangeEnd(t.prefix+part); ; {
 			page, err := t.list(clientv3.OpGet(from, clientv3.WithRange(end),
@@ -126,15 +126,14 @@ func (t *operation) readPages(parts []string) (*Snapshot, error) {
 			if err != nil {
 				return nil, err
 			}
-			all.add(t.prefix, page)
+			pages = append(pages, page)
 			if !page.More {
 				break
 			}
 			from = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
 		}
 	}
-	all.sort()
-	return all, nil
+	return all.add(t.prefix, pages...), nil
 }
 
 // readSnapshot is read for parts of the fleet. It returns a [*DamagedError] if one of them blocks the grants
@@ -149,14 +148,10 @@ func (t *operation) readSnapshot(ops ...clientv3.Op) (*Snapshot, error) {
 
 // snapshotOf is the part of readSnapshot after the read.
 func (t *operation) snapshotOf(answers []*pb.RangeResponse, revision int64) (*Snapshot, error) {
-	seen := newSnapshot(revision)
-	for _, answer := range answers {
-		seen.add(t.prefix, answer)
-	}
+	seen := newSnapshot(revision).add(t.prefix, answers...)
 	if damage := seen.Stops(t.group); damage != nil {
 		return nil, t.wrap(damage)
 	}
-	seen.sort()
 	return seen, nil
 }
 
@@ -167,21 +162,8 @@ func newSnapshot(revision int64) *Snapshot {
 // readInto adds the answers of further reads to a snapshot, although they are of a later revision.
 func (t *operation) readInto(s *Snapshot, ops ...clientv3.Op) error {
 	answers, _, err := t.read(ops...)
-	for _, answer := range answers {
-		s.add(t.prefix, answer)
-	}
-	s.sort()
+	s.add(t.prefix, answers...)
 	return err
-}
-
-// sort sorts holders by id, because old clients use a binary search. Their keys are
-// escaped and so in another order. As the last step of each read, it also applies the claims.
-func (s *Snapshot) sort() {
-	for _, g := range s.Groups {
-		slices.SortFunc(g.Holders, func(a, b Record) int { return cmp.Compare(a.ID, b.ID) })
-		slices.SortStableFunc(g.Queue, CompareInQueue)
-		s.applyClaims(g)
-	}
 }
 
 func (s *Snapshot) group(name string) *GroupView {

@@ -152,11 +152,7 @@ func (g *Group) State(ctx context.Context) (*State, error) {
 		return nil, err
 	}
 
-	s := newSnapshot(revision)
-	for _, answer := range found[1:] {
-		s.add(g.prefix, answer)
-	}
-	s.sort()
+	s := newSnapshot(revision).add(g.prefix, found[1:]...)
 	s.Damaged = slices.DeleteFunc(s.Damaged, func(d *DamagedError) bool { return d.ID != "" && d.Group != g.group })
 	if damage := s.Stops(g.group); damage != nil {
 		return nil, t.wrap(damage)

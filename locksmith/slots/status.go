@@ -68,7 +68,7 @@ type Status struct {
 	Updated time.Time `json:"updated,omitzero"`
 	// OthersReboot says that another program is set to reboot the machine without a slot. The notes name it.
 	OthersReboot bool `json:"others_reboot,omitempty"`
-	// Rollouts is nil if the agent is outdated.
+	// Rollouts is what the agent allows rollouts to do. It is nil if the agent does not say.
 	Rollouts *Consent `json:"rollouts,omitempty"`
 }
 
