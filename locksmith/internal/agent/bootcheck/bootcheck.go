@@ -1,14 +1,18 @@
-// Package bootcheck checks that the daemons which ran before a reboot run after it. Package daemons has the rules, and this
-// package says when they apply. Unlike an update, it starts nothing: it is the boot that must start them.
+// Package bootcheck checks that the daemons which ran before a reboot run after it. Otherwise a service without a health check could
+// fail to start on one machine after the other. Package daemons has the rules, and this package says when they apply. Unlike an update,
+// it starts nothing: it is the boot that must start them.
+//
+// The check compares the machine with a list of its daemons, which the journal keeps. There are two ways to such a list:
 //
 //	Record ──► handover ──► Keep ──► drain ──► reboot ──► undrain ──► Check, again and again ──► End
 //	Refresh ──► a crash, or a reboot by hand ──► Adopt ──► Check, again and again ──► End
 //
 // A drain that is undone without a reboot is checked too, because its hooks may have stopped a daemon that only a boot starts.
 //
-// The list belongs to one slot, which it names by the fence. So the list outlasts further reboots, and ends with that slot, however
-// the slot ends and whether or not an agent runs then. Only a list that has yet to be checked passes on: see [Daemons.Adopt].
-// A list that has never had a slot lasts until [Daemons.End].
+// A list belongs to one slot, and stores that slot's fence: the number that identifies its grant. So the list outlasts further reboots,
+// and stops counting when the slot ends, even if no agent runs then. That is how an operator's unlock accepts a missing daemon.
+// Only a list that has yet to be checked passes to another slot: see [Daemons.Adopt]. A list that has never had a slot lasts
+// until [Daemons.End].
 package bootcheck
 
 import (
@@ -38,8 +42,8 @@ type Daemons struct {
 	Journal *journal.Journal
 	Slot    func() *slots.Slot // that the machine has now, or nil
 
-	checkedAt                   time.Time
-	hasLostUnit                 bool      // at the last Check
+	checkedAt                   time.Time // when Check last ran
+	hasLostUnit                 bool      // it found a unit down then
 	inServiceSince, refreshedAt time.Time // see Refresh; zero after End
 }
 
@@ -51,8 +55,9 @@ func (d *Daemons) Record(ctx context.Context, now time.Time) (journal.RebootList
 		return journal.RebootList{}, nil
 	}
 
+	// An earlier attempt with this slot may have stopped some daemons already. They stay on the list.
 	var earlier daemons.List
-	if d.hasList() { // the machine may be half drained
+	if d.hasList() {
 		earlier = d.Journal.RebootList.Daemons
 	}
 
@@ -67,22 +72,22 @@ func (d *Daemons) Record(ctx context.Context, now time.Time) (journal.RebootList
 	return list, err
 }
 
-// record makes a list. Its Missed has the daemons of the present list that worked after since, and are down by now.
+// record lists the daemons that run now. As Missed, it adds those of the saved list that are down now, but still worked after since.
 func (d *Daemons) record(ctx context.Context, earlier daemons.List, since, now time.Time) (list journal.RebootList, err error) {
 	list.BootID = d.BootID
 	if list.Daemons, err = d.Journal.DaemonHost().Record(ctx, earlier, now); err != nil {
 		return list, err
 	}
 
-	// The list of a slot that has ended has no say: an operator may have accepted its losses.
+	// The list of a slot that has ended is ignored: an operator may have accepted that its daemons are down.
 	if present := &d.Journal.RebootList; present.InService || d.hasList() {
 		list.Missed, err = d.Journal.DaemonHost().Missed(ctx, list.Daemons, present.AfterBoot(), since)
 	}
 	return list, err
 }
 
-// Keep saves the list that Record has made at a time. It follows the handover, and precedes the hooks.
-// After an error the machine must not reboot.
+// Keep saves the list that Record made at recordedAt, and notes which daemons the handover of the elected services has stopped since.
+// It precedes the hooks of the drain. After an error the machine must not reboot.
 func (d *Daemons) Keep(ctx context.Context, list journal.RebootList, recordedAt time.Time) (err error) {
 	if !list.Exists() {
 		return nil
@@ -103,24 +108,24 @@ func (d *Daemons) Keep(ctx context.Context, list journal.RebootList, recordedAt 
 	return err
 }
 
-// Inherit gives the machine's new slot the list of the one that a restore of the store has lost, or with 0 a list that had none.
+// Inherit gives the list to the machine's new slot, if it belonged to the slot with lostFence, which a restore of the store has lost.
+// A lostFence of 0 stands for a list that has had no slot.
 func (d *Daemons) Inherit(lostFence int64) {
 	list := &d.Journal.RebootList
-	if !list.Exists() || list.InService {
-		return
-	}
-	if list.Fence == lostFence {
+	isForReboot := list.Exists() && !list.InService
+	if isForReboot && list.Fence == lostFence {
 		d.takeOver()
 	}
 }
 
-// Adopt makes an unchecked list that of this boot, and of the slot with which the machine begins it, if any.
+// Adopt makes an unchecked list from an earlier boot count in this one. It then belongs to the slot that the machine has now, if any.
 func (d *Daemons) Adopt() {
 	if d.IsUnchecked() && !d.hasList() {
 		d.takeOver()
 	}
 }
 
+// takeOver makes the saved list belong to the present slot, or to none.
 func (d *Daemons) takeOver() {
 	list := d.Journal.RebootList
 	list.Fence, list.InService = d.fence(), false
@@ -159,7 +164,7 @@ func (d *Daemons) RecoverFromRestore(ctx context.Context) error {
 	})
 }
 
-// LacksSlot reports whether the machine must pass a list, and has had no slot for it that an operator could unlock.
+// LacksSlot reports whether the machine must pass the check although it has no slot. An operator then has nothing to unlock.
 func (d *Daemons) LacksSlot() bool { return d.Group != nil && d.Slot() == nil && d.isDue() }
 
 // HasLostUnit reports whether the last [Daemons.Check] has found a unit of the list down.
@@ -174,27 +179,27 @@ func (d *Daemons) End() {
 // AwaitsUndrain reports whether [Daemons.Check] waits for the undrain. The checks must then run again after it.
 func (d *Daemons) AwaitsUndrain() bool { return d.isDue() && d.Journal.HooksMayStopDaemons() }
 
-// Check is the last of a round of health checks. It gets the failure of the others, and returns that of the round.
-// It names a failing daemon beside that failure, because the daemon may be why the boot does not complete.
+// Check is the last of a round of health checks. others is the failure of the earlier ones, or nil, and the result is that of the round.
+// Check adds a failing daemon to that failure, because the daemon may be why the boot does not complete.
 func (d *Daemons) Check(ctx context.Context, now time.Time, others error) error {
 	if !d.isDue() || d.AwaitsUndrain() {
 		return others
 	}
-	if _, isNamed := errors.AsType[*health.UnitError](others); isNamed { // by an update that has waited for this reboot
+
+	// If this reboot belongs to an update, the check of that update may have named the failing unit already.
+	if _, isNamed := errors.AsType[*health.UnitError](others); isNamed {
 		return others
 	}
 
+	// Look back beyond the previous check, so that a daemon which crashed and was restarted still counts.
 	since := cmp.Or(d.checkedAt, now).Add(-daemons.CrashPeriod(d.Settings.Health.StableFor))
 	d.checkedAt = now
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	verdict, err := d.Journal.DaemonHost().AfterPlainReboot().Judge(ctx, d.Journal.RebootList.Daemons, since, now)
-	if err != nil && others != nil {
-		return others
-	}
 	if err != nil {
-		return err
+		return cmp.Or(others, err)
 	}
 
 	failure := d.Journal.DaemonHost().Failure(ctx, verdict, func(name string) string { return d.explain(verdict, name) })
@@ -202,11 +207,9 @@ func (d *Daemons) Check(ctx context.Context, now time.Time, others error) error 
 	switch pending := verdict.Pending(); {
 	case failure != nil && others != nil:
 		return fmt.Errorf("%w; %w", others, failure)
-	case failure != nil:
-		return failure
-	case others != nil:
-		return others
-	case len(pending) > 0:
+	case failure != nil || others != nil:
+		return cmp.Or(failure, others)
+	case len(pending) > 0: // a daemon has only just started, and may still crash
 		return fmt.Errorf("%s has yet to keep running after %s (journalctl -u %s)%s",
 			pending[0], d.event(), input.ShellWord(pending[0]), d.Machine.AwaitedJobs(ctx))
 	}
@@ -242,7 +245,7 @@ func (d *Daemons) event() string {
 	return "the reboot"
 }
 
-// isDue reports whether the machine must pass the list.
+// isDue reports whether the machine must pass the check.
 func (d *Daemons) isDue() bool { return d.hasList() && !d.isUpdating() }
 
 // hasList reports whether there is a list that counts in this boot, and whose slot has not ended.
@@ -258,6 +261,7 @@ func (d *Daemons) hasList() bool {
 // only that one knows what the packages have changed, and what a retry has accepted.
 func (d *Daemons) isUpdating() bool { return d.Journal.Update.Phase() != journal.NoUpdate }
 
+// fence returns that of the present slot, or 0.
 func (d *Daemons) fence() int64 {
 	if slot := d.Slot(); slot != nil {
 		return slot.Fence()

@@ -9,7 +9,8 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/systemd"
 )
 
-// Nothing announces a crash or a reboot by hand. So a machine in service always has a list, which the next boot must pass.
+// Nothing announces a crash or a reboot by hand, so there is no moment before it at which to list the daemons. A machine in service
+// therefore always has a list, which this file refreshes from time to time. The next boot is checked against it.
 
 // Limits of the time between two lists of a machine in service. It starts short, because daemons are added and settle soon after
 // a boot or the agent's installation.
@@ -22,8 +23,8 @@ const (
 // reboot afterwards, so it must outlast one refresh.
 const recentTime = 2 * maxRefresh
 
-// Refresh is the step of a machine that is in service or unlocked. It ends the list of the last slot, and records what runs now.
-// Later it replaces that list only while the machine isSteady: an unhealthy machine, or one under maintenance, may lack daemons.
+// Refresh is the step of a machine that is in service or was unlocked. It drops the list of the last slot, and records what runs now.
+// Later it replaces that list only if isSteady: an unhealthy machine, or one under maintenance, may lack daemons.
 func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
 	if list := &d.Journal.RebootList; list.Exists() && !list.InService {
 		d.End()
@@ -35,6 +36,7 @@ func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
 		return
 	}
 
+	// Wait as long as the machine had been in service at the last refresh, so that the interval doubles.
 	if d.inServiceSince.IsZero() {
 		d.inServiceSince = now
 	}
@@ -51,6 +53,7 @@ func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
 	d.Warn("cannot record the running services for the check after the next boot", err)
 }
 
+// recordInService saves a list of what runs now, unless the machine is shutting down.
 func (d *Daemons) recordInService(ctx context.Context, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

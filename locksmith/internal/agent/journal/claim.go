@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// Machines that are cloned from one image can have the same ID and host name, so neither proves that a slot is this machine's.
+// The agent therefore saves a random claim before it asks for a slot, and the slot stores the same claim.
+
 // LoadClaim reads the last claim.
 func (j *Journal) LoadClaim() error {
 	b, err := os.ReadFile(j.StateDir.Path(claimFile))
@@ -27,12 +30,13 @@ func (j *Journal) NewClaim() {
 	}
 }
 
-// SaveClaim saves the claim of a slot durably. The store must not have a claim that the
-// machine can lose.
+// SaveClaim saves the claim of a slot. If that fails, Claim is "": the store must not get a claim that the machine could forget.
 func (j *Journal) SaveClaim(claim string) {
-	if claim == "" || j.Claim == claim || j.StateDir == "" {
+	isNew := claim != "" && claim != j.Claim
+	if !isNew || j.StateDir == "" {
 		return
 	}
+
 	j.Claim = claim
 	if err := j.StateDir.Write(claimFile, claim+"\n"); err != nil {
 		j.Claim = ""
@@ -40,7 +44,8 @@ func (j *Journal) SaveClaim(claim string) {
 	}
 }
 
-// RememberClaim is SaveClaim for a slot that was granted: a restored store may bring it back.
+// RememberClaim is SaveClaim for a slot that was granted. It also keeps the claim after the slot has ended, because a restore of the
+// store may bring that slot back.
 func (j *Journal) RememberClaim(claim string) {
 	j.SaveClaim(claim)
 	if j.Claim != "" {

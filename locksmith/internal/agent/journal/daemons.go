@@ -1,15 +1,19 @@
 package journal
 
 import (
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"slices"
 
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
-const daemonsFile = "daemons" // in the state directory: a daemons.List
+// This file keeps the lists of daemons for an update: those that must run after it, and those that are watched for the rest of its
+// trial. A list is made before the drain and judged after the installation, often by another agent in another boot.
+
+// Files in the state directory. Each has a daemons.List.
+const (
+	daemonsFile = "daemons"
+	trialFile   = "trial"
+)
 
 // Lists of services that earlier releases have written.
 const (
@@ -17,7 +21,7 @@ const (
 	earlierBroken  PackageList = "broken"  // those that were failing at the last check
 )
 
-// DaemonHost returns the machine whose daemons are recorded and judged, as it is now.
+// DaemonHost returns the machine as package daemons needs it to list and judge its daemons.
 func (j *Journal) DaemonHost() daemons.Machine {
 	return daemons.Machine{
 		Systemd: j.Machine.Systemd(), Candidates: j.Candidates, BootID: j.BootID,
@@ -40,8 +44,7 @@ func (j *Journal) SetDaemons(list daemons.List) error {
 	}
 
 	j.daemons = slices.Clone(list)
-	text, _ := json.Marshal(list) // strings can always be encoded
-	err := j.StateDir.Write(daemonsFile, string(text)+"\n")
+	err := writeJSON(j.StateDir, daemonsFile, list)
 	j.hasDaemons = err == nil
 	return err
 }
@@ -51,15 +54,21 @@ func (j *Journal) HasDaemons() bool { return j.hasDaemons }
 
 func (j *Journal) loadDaemons() {
 	j.daemons = nil
-	text, _, err := j.StateDir.Read(daemonsFile)
-	if err == nil {
-		err = json.Unmarshal(text, &j.daemons)
-	}
+	written, err := j.StateDir.ReadJSON(daemonsFile, &j.daemons)
+	j.Warn("cannot read the list of services", err)
+	j.hasDaemons = !written.IsZero()
+}
 
-	j.hasDaemons = err == nil
-	if !errors.Is(err, fs.ErrNotExist) {
-		j.Warn("cannot read the list of services", err)
-	}
+// SetTrialDaemons saves all daemons of an update that is over. Unlike [Journal.Daemons], this list keeps those that have passed.
+func (j *Journal) SetTrialDaemons(list daemons.List) {
+	j.Warn("cannot save the list of services", writeJSON(j.StateDir, trialFile, list))
+}
+
+// TrialDaemons returns what SetTrialDaemons has saved.
+func (j *Journal) TrialDaemons() (list daemons.List) {
+	_, err := j.StateDir.ReadJSON(trialFile, &list)
+	j.Warn("cannot read the list of services", err)
+	return list
 }
 
 // EarlierServices returns the services that an agent of an earlier release has found broken, or has watched in an unverified update.

@@ -1,13 +1,9 @@
 package journal
 
-import (
-	"encoding/json"
-	"errors"
-	"io/fs"
-	"os"
-	"strconv"
-	"time"
-)
+import "time"
+
+// This file keeps what protects a machine from a reboot loop: why it has last rebooted, and how many times it has rebooted in a row.
+// Package trigger reads both.
 
 // LastReboot is what an agent tells the agent of the next boot. By then the record of the
 // slot may be gone, and a machine that reboots without a slot has no record.
@@ -17,11 +13,10 @@ type LastReboot struct {
 	Requests string `json:"requests,omitempty"` // the reasons of the triggers; earlier releases do not write them
 }
 
-// RecordReboot saves why the machine reboots, and may count it among the reboots in a row. The reboot continues after an
-// error: then the agent may reboot the machine twice for the same request.
+// RecordReboot saves why the machine reboots. With counts, it adds the reboot to those in a row, once however often it is called.
+// The reboot continues after an error: then the agent may reboot the machine twice for the same request.
 func (j *Journal) RecordReboot(last LastReboot, counts bool) {
-	b, _ := json.Marshal(last) // strings can always be encoded
-	j.Warn("cannot save the reason of the reboot", j.StateDir.Write(lastRebootFile, string(b)))
+	j.Warn("cannot save the reason of the reboot", writeJSON(j.StateDir, lastRebootFile, last))
 	if counts && !j.isCounted {
 		j.SetRebootsInARow(j.RebootsInARow() + 1)
 		j.isCounted = true
@@ -44,7 +39,7 @@ func (j *Journal) ForgetReboot() {
 func (j *Journal) LastReboot() (last LastReboot, wentDown time.Time) {
 	wentDown, err := j.StateDir.ReadJSON(lastRebootFile, &last)
 	j.Warn("cannot read the reason of the last reboot", err)
-	if last.BootID == j.BootID {
+	if last.BootID == j.BootID { // the reboot has not happened
 		return LastReboot{}, time.Time{}
 	}
 	return last, wentDown
@@ -53,9 +48,7 @@ func (j *Journal) LastReboot() (last LastReboot, wentDown time.Time) {
 // RemoveLastReboot removes the file that LastReboot reads. So an agent that is restarted by hand may
 // reboot for the same request again.
 func (j *Journal) RemoveLastReboot() {
-	if err := os.Remove(j.StateDir.Path(lastRebootFile)); !errors.Is(err, fs.ErrNotExist) {
-		j.Warn("cannot delete the reason of the last reboot", err)
-	}
+	j.remove(lastRebootFile, "cannot delete the reason of the last reboot")
 }
 
 // RebootsInARow returns how often the machine has just rebooted. It is 0 without a state directory.
@@ -67,12 +60,8 @@ func (j *Journal) RebootsInARow() (n int) {
 
 // SetRebootsInARow saves that number.
 func (j *Journal) SetRebootsInARow(n int) {
-	j.Warn("cannot save the number of reboots in a row", j.StateDir.Write(RebootsFile, strconv.Itoa(max(0, n))+"\n"))
+	j.Warn("cannot save the number of reboots in a row", writeJSON(j.StateDir, RebootsFile, max(0, n)))
 }
 
 // EndRow resets the number of reboots in a row.
-func (j *Journal) EndRow() {
-	if err := os.Remove(j.StateDir.Path(RebootsFile)); !errors.Is(err, fs.ErrNotExist) {
-		j.Warn("cannot reset the number of reboots in a row", err)
-	}
-}
+func (j *Journal) EndRow() { j.remove(RebootsFile, "cannot reset the number of reboots in a row") }

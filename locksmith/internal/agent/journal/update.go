@@ -10,20 +10,23 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 )
 
+// This file keeps the progress of a package update, and the lists of packages and services that belong to it. An update can restart the
+// agent or need a reboot, so one agent often begins it and another finishes it. Package updater makes the changes.
+
 // PackageList is a file in the state directory with a version of a package, or a service, on each line.
 type PackageList string
 
 // The lists.
 const (
-	BeforeUpdate PackageList = "packages"     // all that were installed before the last update
-	ByUpdate     PackageList = "new-packages" // those that it has installed, unless it has failed
-	NotRestarted PackageList = "old-code"     // the services that it has left with old code
-	Ran          PackageList = "ran"          // the enabled daemons that have been part of it, or of an earlier update
+	BeforeUpdate PackageList = "packages"     // all packages that were installed before the last update
+	ByUpdate     PackageList = "new-packages" // the packages that the last update has installed, unless it has failed
+	NotRestarted PackageList = "old-code"     // the services that the last update has left with old code
+	Ran          PackageList = "ran"          // the enabled daemons that have run in the last update, or an earlier one
 	RanFirst     PackageList = "ran-first"    // those of them that only an installation has started
 	Suspect      PackageList = "suspect"      // the elected services that have failed on this canary, until one passes a soak here
 )
 
-// Update is the last update of a machine that is out of service for it.
+// Update is the record of one update. The zero value is no update.
 type Update struct {
 	Unit      string `json:"unit"`
 	BootID    string `json:"boot_id"`              // in which it began
@@ -90,7 +93,7 @@ func (u *Update) WhyFailed() reason.List {
 	return why
 }
 
-// BeginUpdate saves an update that is about to start. After an error it must not: the next agent would not know that it runs.
+// BeginUpdate saves an update that is about to start. After an error it must not start: the next agent would not know that it runs.
 func (j *Journal) BeginUpdate(u Update) error {
 	was := j.Update
 	j.Update = u
@@ -102,12 +105,7 @@ func (j *Journal) BeginUpdate(u Update) error {
 }
 
 // SetUpdate saves a change of the update.
-func (j *Journal) SetUpdate(u Update) {
-	if j.Update != u {
-		j.Update = u
-		j.Save()
-	}
-}
+func (j *Journal) SetUpdate(u Update) { set(j, &j.Update, u) }
 
 // FinishUpdate saves that the machine is in service again.
 func (j *Journal) FinishUpdate() {
@@ -119,7 +117,7 @@ func (j *Journal) FinishUpdate() {
 	}
 }
 
-// noteUpToDate counts the last update, if it has succeeded and is complete.
+// noteUpToDate notes that the last update has brought the machine up to date, unless it has failed or has left packages out.
 func (j *Journal) noteUpToDate() {
 	if !j.LastUpdate.HasFailed && !j.LastUpdate.IsIncomplete {
 		j.UpToDate = j.Updated
@@ -156,19 +154,11 @@ func (j *Journal) AddTakenOver(service string) {
 	j.Save()
 }
 
-// SetTriedPackages saves with which packages the canary has had its elected services tried.
-func (j *Journal) SetTriedPackages(digest string) {
-	j.TriedPackages = digest
-	j.Save()
-}
+// SetTriedPackages saves the digest of the packages with which the canary has run its elected services.
+func (j *Journal) SetTriedPackages(digest string) { set(j, &j.TriedPackages, digest) }
 
 // SetRecordID saves which record the package manager has, or with "" that the record is about to be replaced.
-func (j *Journal) SetRecordID(id string) {
-	if j.RecordID != id {
-		j.RecordID = id
-		j.Save()
-	}
-}
+func (j *Journal) SetRecordID(id string) { set(j, &j.RecordID, id) }
 
 // SetPackages saves a list. It is empty if the versions are unknown.
 func (j *Journal) SetPackages(list PackageList, versions []string) {

@@ -7,6 +7,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
+// This file keeps what the triggers have asked for: since when they ask, which kernel or OS version the reboot is for, and what the
+// sentinel command has answered. After the reboot, the agent compares that with what it finds.
+
 // Upgrade is the target of a requested reboot. It applies to a manual reboot too. If a new kernel or operating system does not
 // start, the boot loader may fall back to the old one. Then the machine is healthy, but the update is bad.
 type Upgrade struct {
@@ -15,13 +18,25 @@ type Upgrade struct {
 	To     machine.Release `json:"to"` // has only what must change, which may be nothing
 }
 
-// SetUpgrade saves what the next reboot is for.
-func (j *Journal) SetUpgrade(u Upgrade) {
-	if j.Upgrade != u {
-		j.Upgrade = u
-		j.Save()
+// IsDone reports whether a reboot was requested, and the machine has booted since.
+func (u Upgrade) IsDone(bootID string) bool { return u.BootID != "" && u.BootID != bootID }
+
+// Missed returns why the reboot has missed its purpose, or "". Any other release than the old one is
+// a success: a still newer one may have been installed meanwhile.
+func (u Upgrade) Missed(bootID string, running machine.Release) string {
+	isUnchanged := func(before, now string) bool { return before != "" && before == now }
+	switch {
+	case !u.IsDone(bootID): // the reboot is still to come
+	case u.To.Kernel != "" && isUnchanged(u.From.Kernel, running.Kernel):
+		return fmt.Sprintf("the machine rebooted for kernel %s, but runs %s again", u.To.Kernel, running.Kernel)
+	case u.To.OS != "" && isUnchanged(u.From.OS, running.OS):
+		return fmt.Sprintf("the machine rebooted for version %s, but runs %s again", u.To.OS, running.OS)
 	}
+	return ""
 }
+
+// SetUpgrade saves what the next reboot is for.
+func (j *Journal) SetUpgrade(u Upgrade) { set(j, &j.Upgrade, u) }
 
 // Need says since when the machine's own triggers have been asking for a reboot.
 type Need struct {
@@ -29,13 +44,8 @@ type Need struct {
 	Since  time.Time `json:"since"`
 }
 
-// SetNeed saves that, or with the zero value that they do not ask.
-func (j *Journal) SetNeed(n Need) {
-	if j.Need != n {
-		j.Need = n
-		j.Save()
-	}
-}
+// SetNeed saves since when the triggers ask, or with the zero value that they do not.
+func (j *Journal) SetNeed(n Need) { set(j, &j.Need, n) }
 
 // Answer is the request that the sentinel command makes, or the zero value while it makes none.
 type Answer struct {
@@ -44,26 +54,5 @@ type Answer struct {
 	IsSpent bool   `json:"spent,omitempty"` // it is known to outlast a reboot, and that is no failure
 }
 
-// SetAnswer saves the answer.
-func (j *Journal) SetAnswer(a Answer) {
-	if j.Answer != a {
-		j.Answer = a
-		j.Save()
-	}
-}
-
-// IsDone reports whether a reboot was requested, and the machine has booted since.
-func (u Upgrade) IsDone(bootID string) bool { return u.BootID != "" && u.BootID != bootID }
-
-// Missed returns why the reboot has missed its purpose, or "". Any other release than the old one is
-// a success: a still newer one may have been installed meanwhile.
-func (u Upgrade) Missed(bootID string, running machine.Release) string {
-	switch {
-	case !u.IsDone(bootID):
-	case u.To.Kernel != "" && u.From.Kernel != "" && u.From.Kernel == running.Kernel:
-		return fmt.Sprintf("the machine rebooted for kernel %s, but runs %s again", u.To.Kernel, running.Kernel)
-	case u.To.OS != "" && u.From.OS != "" && u.From.OS == running.OS:
-		return fmt.Sprintf("the machine rebooted for version %s, but runs %s again", u.To.OS, running.OS)
-	}
-	return ""
-}
+// SetAnswer saves the answer of the sentinel command.
+func (j *Journal) SetAnswer(a Answer) { set(j, &j.Answer, a) }

@@ -1,5 +1,7 @@
-// Package setup has what all parts of an agent share: the settings, the machine and the store. A reload replaces them in
-// place, so the parts keep no copies.
+// Package setup has what all parts of an agent share: the settings, the machine and the store. Each part embeds a pointer to the same
+// [Setup]. A reload replaces its fields in place, so the parts must keep no copies.
+//
+// Every request to the store goes through [Setup.InStore], which bounds its time and notes whether the store has answered.
 package setup
 
 import (
@@ -27,7 +29,7 @@ const (
 	MaxBackoff   = 10 * time.Second // between two attempts of a step
 )
 
-// Setup is the surroundings of one agent. Only the agent's goroutine may use it.
+// Setup is the environment of one agent. Only the agent's goroutine may use it.
 type Setup struct {
 	Settings *config.Config
 	Group    *slots.Group   // nil: the machine reboots without a slot
@@ -52,7 +54,8 @@ type Setup struct {
 	warned     map[string]string // the last error by the message of its warning
 }
 
-// Warn logs an error after which the agent continues. It logs a lasting one only once; nil ends it.
+// Warn logs an error after which the agent continues. It does not repeat the same error for the same message, until a call with nil
+// says that the problem has ended.
 func (s *Setup) Warn(message string, err error) {
 	if err != nil && err.Error() != s.warned[message] {
 		s.Log.Warn(message, "error", err)
@@ -90,14 +93,20 @@ func (s *Setup) InStore(ctx context.Context, exchange func(ctx context.Context) 
 	if err := s.Postponed(); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, StoreTimeout)
 	defer cancel()
 	err := exchange(ctx)
+
+	// Remember an outage, for Postponed.
 	s.unanswered = nil
 	if storeerr.IsTransient(err) {
 		s.unanswered = err
 	}
-	if err == nil || errors.Is(err, slots.ErrNotHeld) || errors.Is(err, slots.ErrRefused) || errors.Is(err, slots.ErrNotQueued) {
+
+	// A refusal shows that the store works, just as a success does.
+	isRefusal := errors.Is(err, slots.ErrNotHeld) || errors.Is(err, slots.ErrRefused) || errors.Is(err, slots.ErrNotQueued)
+	if err == nil || isRefusal {
 		s.OnAnswer()
 	}
 	return err
@@ -112,7 +121,7 @@ func Read[T any](ctx context.Context, s *Setup, read func(context.Context) (T, e
 	return result, err
 }
 
-// CheckHealth runs the health checks once.
+// CheckHealth runs the health checks once. instances changes when a checked unit restarts.
 func (s *Setup) CheckHealth(ctx context.Context) (instances string, failed error) {
 	ctx, cancel := context.WithTimeout(ctx, CheckTimeout)
 	defer cancel()
@@ -131,7 +140,8 @@ func (s *Setup) Admission(terms *admission.Terms) admission.Controller {
 	return c
 }
 
-// ClockFrom returns the time during a step that began at now, in whole seconds.
+// ClockFrom returns a clock for a long step that began at now. It adds the whole seconds that have really passed, so it also works
+// with the simulated time of tests.
 func ClockFrom(now time.Time) func() time.Time {
 	began := time.Now()
 	return func() time.Time { return now.Add(time.Since(began).Truncate(time.Second)) }

@@ -1,7 +1,7 @@
 // Package updater takes a machine through the package update that a rollout asks for, and checks afterwards that the update has
 // broken nothing. The installation itself runs in a systemd unit, so that it survives a restart of the agent.
 //
-//	prepare ──► slot ──► drain ──► install ──► health checks ──► back in service ──► soak ──► rest of the trial
+//	prepare ──► slot ──► drain ──► install ──► checks ──► back in service ──► soak ──► rest of the trial
 //
 // The agent decides when each step may run, because it has the slot. The journal is the one record of an update's progress, and only
 // an [Updater] changes that record. The report to the rollout is derived from the record: see [Updater.save].
