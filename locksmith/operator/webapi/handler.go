@@ -161,6 +161,10 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 		if err := h.identify(r, q); err != nil {
 			return nil, err
 		}
+		if err := q.rejectMissing(name, strings.Fields(route.fields)); err != nil {
+			return nil, err
+		}
+
 		document, err := route.handle(q, ctx)
 		if q.wantsExcerpt() && acceptsGzip(r) {
 			return gzipped{document}, err

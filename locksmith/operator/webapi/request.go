@@ -97,6 +97,20 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	return q, q.rejectEmpty()
 }
 
+// rejectMissing returns an error if a request has no machine or no reason, although its route takes one. Only the routes of
+// rollouts do without a reason.
+func (q *request) rejectMissing(routeName string, allowed []string) error {
+	if slices.Contains(allowed, "machine") && q.Machine == "" {
+		return errNoMachine
+	}
+
+	needsReason := slices.Contains(allowed, "reason") && !strings.HasPrefix(routeName, "rollout/")
+	if needsReason && q.Reason == "" {
+		return errNoReason
+	}
+	return nil
+}
+
 func (q *request) has(field string) bool { return q.fields[field] != nil }
 
 // fieldsOfBody returns the fields of a POST. An empty body has none.

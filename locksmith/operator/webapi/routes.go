@@ -10,8 +10,8 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// This file has the routes that show groups, and those that change their slots and limits. Each checks the fields that it needs, and calls
-// the code that locksmithctl calls.
+// This file has the routes that show groups, and those that change their slots and limits. Each calls the code that locksmithctl calls.
+// The handler has checked that the machine and the reason are there: see [request.rejectMissing].
 
 // Groups are all groups that have keys in the store, by name.
 type Groups struct {
@@ -41,9 +41,6 @@ func (q *request) turns(ctx context.Context) (any, error) {
 }
 
 func (q *request) explain(ctx context.Context) (any, error) {
-	if q.Machine == "" {
-		return nil, errNoMachine
-	}
 	return plan.Explain(ctx, q.in, q.Machine, time.Now())
 }
 
@@ -55,9 +52,6 @@ func (q *request) history(ctx context.Context) (any, error) {
 }
 
 func (q *request) pause(ctx context.Context) (any, error) {
-	if q.Reason == "" {
-		return nil, errNoReason
-	}
 	return q.actions().Pause(ctx, q.Cluster, q.Reason)
 }
 
@@ -74,13 +68,6 @@ func (q *request) setMax(ctx context.Context) (any, error) {
 }
 
 func (q *request) unlock(ctx context.Context) (any, error) {
-	switch {
-	case q.Machine == "":
-		return nil, errNoMachine
-	case q.Reason == "":
-		return nil, errNoReason
-	}
-
 	unlocked, err := q.actions().Unlock(ctx, operator.UnlockRequest{Machine: q.Machine, Reason: q.Reason, Fence: q.Fence, Force: q.Force})
 	if q.Fence != 0 && errors.Is(err, slots.ErrNotHeld) {
 		return nil, errSlotEnded
@@ -89,11 +76,5 @@ func (q *request) unlock(ctx context.Context) (any, error) {
 }
 
 func (q *request) forget(ctx context.Context) (any, error) {
-	switch {
-	case q.Machine == "":
-		return nil, errNoMachine
-	case q.Reason == "":
-		return nil, errNoReason
-	}
 	return q.actions().Forget(ctx, q.Machine, q.Reason)
 }

@@ -21,21 +21,13 @@ type scheduleFields struct {
 
 func (q *request) hold(ctx context.Context) (any, error) {
 	length, err := input.RetentionUpTo(q.For, slots.MaxDuration)
-	switch {
-	case q.Machine == "":
-		return nil, errNoMachine
-	case q.Reason == "":
-		return nil, errNoReason
-	case err != nil:
+	if err != nil {
 		return nil, invalid("for: %v", err)
 	}
 	return q.actions().Hold(ctx, q.Machine, length, q.Reason, q.Force)
 }
 
 func (q *request) unhold(ctx context.Context) (any, error) {
-	if q.Machine == "" {
-		return nil, errNoMachine
-	}
 	return q.actions().Unhold(ctx, q.Machine)
 }
 
