@@ -8,14 +8,15 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
-	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 )
+
+// A reboot must not take down more voters of the store than it can spare. So the store records which machine runs each member,
+// and a grant counts the slots of those machines.
 
 const (
 	memberClaims   = "/slots/members/"
@@ -67,50 +68,13 @@ func (c *MemberClaim) path() string {
 
 // MemberClaims reads the claims of all groups, and whether every voter must have one. It leaves out damaged claims.
 func (s *Scope) MemberClaims(ctx context.Context) (claims []MemberClaim, areRequired bool, err error) {
-	return new(ClaimCache).Read(ctx, s)
-}
-
-// ClaimCache is for a program that reads the claims of one fleet at intervals. The zero value is empty. Only one goroutine may use it.
-type ClaimCache struct {
-	continuity  continuity.Tracker
-	stamp       continuity.Stamp // of the keys; unknown: the cache is empty
-	claims      []MemberClaim
-	areRequired bool
-}
-
-// Read is [Scope.MemberClaims]. It asks the store each time, but fetches the claims only if they have changed.
-func (c *ClaimCache) Read(ctx context.Context, s *Scope) (claims []MemberClaim, areRequired bool, err error) {
-	if err := c.refresh(s.begin(ctx, "read the claims of members")); err != nil {
-		c.stamp = continuity.Stamp{}
+	found, revision, err := s.begin(ctx, "read the claims of members").read(s.getClaims(), clientv3.OpGet(s.prefix+claimsRequired))
+	if err != nil {
 		return nil, false, err
 	}
-	return slices.Clone(c.claims), c.areRequired, nil
-}
-
-func (c *ClaimCache) refresh(t *operation) error {
-	fetch := func(reads []clientv3.Op) (*clientv3.TxnResponse, error) {
-		sent := time.Now()
-		resp, err := t.fetch(reads...)
-		c.continuity.Observe(sent, resp, err)
-		return resp, err
-	}
-
-	reads := []clientv3.Op{t.getClaims(), clientv3.OpGet(t.prefix + claimsRequired)}
-	if c.stamp.IsKnown() {
-		resp, err := fetch(continuity.StampReads(reads...))
-		if err != nil || c.continuity.Stamp(resp.Responses).Matches(c.stamp) {
-			return err
-		}
-	}
-
-	resp, err := fetch(reads)
-	if err != nil {
-		return err
-	}
-	seen := newSnapshot(resp.Header.Revision)
-	seen.add(t.prefix, resp.Responses[0].GetResponseRange())
-	c.stamp, c.claims, c.areRequired = c.continuity.Stamp(resp.Responses), seen.claims, resp.Responses[1].GetResponseRange().GetCount() > 0
-	return nil
+	seen := newSnapshot(revision)
+	seen.add(s.prefix, found[0])
+	return seen.claims, found[1].Count > 0, nil
 }
 
 // ChangeMemberClaims removes and adds claims in one transaction.

@@ -211,7 +211,7 @@ func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *sim
 	New(Config{
 		Setup: setup.Setup{
 			Settings: &settings, Group: group, Rollouts: rollout.NewStore(client, slots.DefaultPrefix), Schedule: schedule, Self: self, StateDir: dir, Log: log,
-			Machine: guarded{machine, &quorum.Guard{Store: client, Prefix: slots.DefaultPrefix, Machine: self, IsRemote: true, Claims: &slots.ClaimCache{}}},
+			Machine: guarded{machine, &quorum.Guard{Store: client, Prefix: slots.DefaultPrefix, Machine: self, IsRemote: true}},
 		},
 		Metrics: NewMetrics(prometheus.NewRegistry(), schedule), ChecksGroupName: true,
 		OnStatus: func(s slots.Status, _ time.Duration) { m.state.Store(string(s.State)) },
@@ -227,11 +227,7 @@ type guarded struct {
 
 func (m guarded) Member(ctx context.Context) (string, error) { return m.guard.Member(ctx) }
 
-func (m guarded) Quorum(ctx context.Context) reason.List {
-	uncached := *m.guard
-	uncached.Claims = nil
-	return uncached.Check(ctx)
-}
+func (m guarded) Quorum(ctx context.Context) reason.List { return m.guard.Check(ctx) }
 
 // tell shows the progress of a benchmark. Its log would appear only at its end.
 func (c *crowd) tell(format string, args ...any) {

@@ -14,7 +14,6 @@ import (
 
 // claimant is what the host remembers about its claims of members.
 type claimant struct {
-	claims       slots.ClaimCache
 	hasWithdrawn bool
 	warning      string // the last one in the log
 }
@@ -23,7 +22,6 @@ type claimant struct {
 // a full store, is only logged: the slot names the member too.
 func (h *Host) Member(ctx context.Context) (string, error) {
 	guard := h.guard()
-	guard.Claims = &h.claimant.claims
 	p, err := guard.Locate(ctx)
 	if err != nil || h.Store == nil {
 		return "", err

@@ -113,7 +113,7 @@ func (g *Guard) locate(ctx context.Context, e effect) (*Placement, error) {
 
 func (g *Guard) readRoster(ctx context.Context) (*Roster, error) {
 	if g.Prefix != "" {
-		r, err := readRoster(ctx, g.Store, slots.NewFleet(g.Store, g.Prefix), cmp.Or(g.Claims, new(slots.ClaimCache)))
+		r, err := ReadRoster(ctx, g.Store, slots.NewFleet(g.Store, g.Prefix))
 		if !storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a machine that takes no slots needs no keys
 			return r, err
 		}

@@ -36,8 +36,6 @@ type Guard struct {
 	Strict   bool             // also refuse with one or two voters
 	Timeout  time.Duration    // of Check; 0: DefaultTimeout
 
-	Claims *slots.ClaimCache // may be nil
-
 	fake *system // of tests
 }
 

@@ -39,10 +39,6 @@ type Member struct {
 
 // ReadRoster reads the members of a store and, unless fleet is nil, their claims.
 func ReadRoster(ctx context.Context, store *clientv3.Client, fleet *slots.Scope) (*Roster, error) {
-	return readRoster(ctx, store, fleet, new(slots.ClaimCache))
-}
-
-func readRoster(ctx context.Context, store *clientv3.Client, fleet *slots.Scope, cache *slots.ClaimCache) (*Roster, error) {
 	list, err := listMembers(ctx, store)
 	if err != nil {
 		return nil, err
@@ -55,7 +51,7 @@ func readRoster(ctx context.Context, store *clientv3.Client, fleet *slots.Scope,
 		return r, nil
 	}
 	var claims []slots.MemberClaim
-	if claims, r.Required, err = cache.Read(ctx, fleet); err != nil {
+	if claims, r.Required, err = fleet.MemberClaims(ctx); err != nil {
 		return nil, err
 	}
 	for _, c := range claims {

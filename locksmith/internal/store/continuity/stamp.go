@@ -39,8 +39,7 @@ func Newest(of clientv3.Op, after int64) clientv3.Op {
 	return clientv3.OpGet(string(of.KeyBytes()), options...)
 }
 
-// Stamp returns one stamp for all keys of some answers, which may be to [StampReads] or to the original reads. The tracker
-// must have observed their transaction.
+// Stamp returns one stamp for all keys of some answers to [StampReads]. The tracker must have observed their transaction.
 func (t *Tracker) Stamp(answers []*pb.ResponseOp) Stamp {
 	t.mu.Lock()
 	defer t.mu.Unlock()
