@@ -90,7 +90,10 @@ type Agent struct {
 	aborted   aborted       // GivingUp, and the BackingOff that follows
 	arrival   arrival       // Verifying and Failed
 
-	comparison
+	// What the last comparison of the machine with the store has found: see compare.go.
+	compared  time.Time
+	foreign   string // who else has a slot with the machine's id
+	hasNoSlot bool   // in any group; a poll notices when that may have changed
 }
 
 // New returns an agent in state Starting.
@@ -316,22 +319,22 @@ func (a *Agent) waits(why ...reason.Reason) {
 // current returns the pipeline, with the request and the settings as they are now.
 func (a *Agent) current() *pipeline.Pipeline {
 	r := admission.Request{SlotRequest: a.Self, Way: rules.Trigger}
-	if a.requests.IsForRollout {
-		r.Way = rules.RolloutReboot
-		r.ForRollout = true
-	}
-	if a.participant.RequestsUpdate() {
+	switch {
+	case a.Group == nil:
+		r.Way = rules.WithoutSlot
+	case a.participant.RequestsUpdate():
 		r.Way = rules.RolloutUpdate
+	case a.requests.IsForRollout:
+		r.Way = rules.RolloutReboot
 	}
-	r.IsRepair = a.updater.IsRepair()
+
+	r.ForRollout, r.IsRepair = a.requests.IsForRollout, a.updater.IsRepair()
 	r.WasDrained = a.journal.Drained == a.BootID && len(a.Settings.HooksOf("before")) > 0
 	// If the hooks have only stopped a service, a package may have started it again.
 	staysDrained := a.State().isOneOf(Updating, Rebooting) && !a.updater.UndrainsFirst()
 	r.IsDrained = r.WasDrained && staysDrained
 
-	if a.Group == nil {
-		r.Way = rules.WithoutSlot
-	} else {
+	if a.Group != nil {
 		r.Group = a.Group.Name()
 	}
 	r.Member, r.BootID, r.TakenBy, r.Claim = a.presence.Member, a.BootID, slots.TakenByAgent, a.journal.Claim

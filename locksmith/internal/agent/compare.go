@@ -14,15 +14,8 @@ import (
 // The agent and the store can disagree about the machine's slot: an operator may have taken or released it, a restore may have
 // brought back an old one, or a clone of the machine may hold it. This file finds out which it is, and sets that right.
 
-// comparison is what the agent found when it last compared the machine with the store.
-type comparison struct {
-	compared  time.Time
-	foreign   string // who else has a slot with the machine's id
-	hasNoSlot bool   // in any group; a poll notices when that may have changed
-}
-
 // expireComparison makes the next step compare.
-func (c *comparison) expireComparison() { c.compared, c.hasNoSlot = time.Time{}, false }
+func (a *Agent) expireComparison() { a.compared, a.hasNoSlot = time.Time{}, false }
 
 // action is what an agent does about the slot that the store has for its machine.
 type action int
@@ -117,12 +110,9 @@ func (a *Agent) find(ctx context.Context) (own *slots.Slot, do action, why strin
 		r := &slot.Record
 		isInGroup := r.Group == a.Group.Name()
 		mayHaveMoved := r.TakenBy == slots.TakenByAgent && r.Hostname != "" // to this group, while it had the slot
-		if !isInGroup && !mayHaveMoved {
-			continue
-		}
-
 		action, because := a.compare(r)
-		if action == resume || action == verifyAndRelease {
+		isOwn := action == resume || action == verifyAndRelease
+		if isOwn && (isInGroup || mayHaveMoved) {
 			return slot, action, because, nil
 		}
 		if isInGroup {
@@ -148,11 +138,10 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 	a.compared = now
 	a.notice.EndPlaceholder(ctx, now) // of an earlier agent
 	a.notice.CheckScheduledShutdown(ctx)
-	if a.Group == nil {
-		return false, nil
-	}
-	stillHasNoSlot := a.hasNoSlot && a.poller.last.slot.IsKnown()
-	if stillHasNoSlot && !a.journal.IsDrained() {
+
+	// A machine that had no slot and is not drained need not ask again while the polls succeed.
+	isSettled := a.hasNoSlot && a.poller.last.slot.IsKnown() && !a.journal.IsDrained()
+	if a.Group == nil || isSettled {
 		return false, nil
 	}
 

@@ -83,12 +83,8 @@ func (a *Agent) answerCall(ctx context.Context, call *manual.Call, now time.Time
 		call.End(manual.Busy, refused.Reason())
 		return false, nil
 	}
-	if err != nil {
+	if err != nil || !call.Accept(slot != nil) {
 		return false, err
-	}
-
-	if !call.Accept(slot != nil) {
-		return false, nil
 	}
 	a.beginManual(call, slot, now)
 	return true, nil
@@ -121,13 +117,12 @@ func (a *Agent) slotOfCall(ctx context.Context, call *manual.Call, now time.Time
 // beginManual begins the attempt for an accepted call. In Holding, the call takes over the attempt of another request.
 func (a *Agent) beginManual(call *manual.Call, slot *slots.Slot, now time.Time) {
 	const warnings = 2 // users may also log in during the drain
+	isNewSlot := slot != nil && a.slot() == nil
 	m := &manualReboot{
-		Call:     call,
-		deadline: now.Add(warnings*a.Settings.Blockers.Users.Grace + a.callTimeout() + manualSlack),
-		wanted:   a.requests.Wanted,
-	}
-	if slot != nil && a.slot() == nil { // the command has brought the slot
-		m.isBorrowed = slot.Record.TakenBy != slots.TakenByAgent
+		Call:       call,
+		deadline:   now.Add(warnings*a.Settings.Blockers.Users.Grace + a.callTimeout() + manualSlack),
+		wanted:     a.requests.Wanted,
+		isBorrowed: isNewSlot && slot.Record.TakenBy != slots.TakenByAgent,
 	}
 
 	// The call replaces whatever the machine was waiting for.

@@ -45,7 +45,7 @@ type poller struct {
 	last        view
 	terms       *slots.Terms   // as of last.terms; nil: unknown
 	keptRestart time.Time      // see [participant.Participant.LastKeptRestart]
-	schedule    *mirror.Mirror // nil unless the schedule of the group keeps the machine waiting
+	schedule    *mirror.Mirror // runs while the schedule of the group keeps the machine waiting
 }
 
 // poll reads the store if that is due, and hands the result to the parts of the agent.
@@ -66,6 +66,7 @@ func (a *Agent) poll(ctx context.Context, now time.Time) {
 	if storeerr.Is(err, rpctypes.ErrPermissionDenied) && !p.isRestricted {
 		p.isRestricted = true
 		seen, err = a.readView(ctx, isFull)
+		p.isRestricted = err == nil // a user who may read nothing may soon get all rights
 	}
 	if err == nil && !withRollouts {
 		seen.rollouts = p.last.rollouts
@@ -115,7 +116,7 @@ func (a *Agent) pollInterval() time.Duration {
 }
 
 // readView makes the one request of a poll.
-func (a *Agent) readView(ctx context.Context, withStatus bool) (seen view, err error) {
+func (a *Agent) readView(ctx context.Context, withStatus bool) (view, error) {
 	keys := a.Group.ReadsOf(a.Self.ID, a.Self.Hostname)
 	if !withStatus {
 		keys.Status = nil
@@ -123,53 +124,45 @@ func (a *Agent) readView(ctx context.Context, withStatus bool) (seen view, err e
 
 	// A new epoch shows a restore, which can bring back old slots and ends all rollouts.
 	var rollouts []clientv3.Op
-	if epoch := clientv3.OpGet(recipes.EpochKey); !a.poller.isRestricted {
-		keys.Slot = append(keys.Slot, epoch)
-		if a.Rollouts != nil {
-			rollouts = []clientv3.Op{epoch, a.Rollouts.Records(a.Group.Name())}
-		}
+	if a.Rollouts != nil && !a.poller.isRestricted {
+		epoch := clientv3.OpGet(recipes.EpochKey)
+		keys.Slot, rollouts = append(keys.Slot, epoch), []clientv3.Op{epoch, a.Rollouts.Records(a.Group.Name())}
 	}
 
-	err = a.InStore(ctx, func(ctx context.Context) error {
-		resp, err := a.Group.Poll(ctx, continuity.StampReads(slices.Concat(keys.Slot, keys.Terms, rollouts, keys.Status)...)...)
-		if err != nil {
-			return err
-		}
+	reads := continuity.StampReads(slices.Concat(keys.Slot, keys.Terms, rollouts, keys.Status)...)
+	resp, err := setup.Read(ctx, &a.Setup, func(ctx context.Context) (*clientv3.TxnResponse, error) { return a.Group.Poll(ctx, reads...) })
+	if err != nil {
+		return view{}, err
+	}
 
-		answers := resp.Responses
-		nextStamp := func(reads []clientv3.Op) (s continuity.Stamp) {
-			if len(reads) > 0 {
-				s, answers = a.Group.Continuity().Stamp(answers[:len(reads)]), answers[len(reads):]
-			}
-			return s
+	// The answers are in the order of the reads.
+	answers := resp.Responses
+	nextStamp := func(reads []clientv3.Op) (s continuity.Stamp) {
+		if len(reads) > 0 {
+			s, answers = a.Group.Continuity().Stamp(answers[:len(reads)]), answers[len(reads):]
 		}
-		seen = view{slot: nextStamp(keys.Slot), terms: nextStamp(keys.Terms), rollouts: nextStamp(rollouts), status: nextStamp(keys.Status)}
-		return nil
-	})
-	return seen, err
+		return s
+	}
+	return view{slot: nextStamp(keys.Slot), terms: nextStamp(keys.Terms), rollouts: nextStamp(rollouts), status: nextStamp(keys.Status)}, nil
 }
 
 // mayDeferNews reports whether the next full poll is soon enough to learn that a rollout has changed. It is not for a machine with
 // an obstacle of its own: an operator who skips that machine expects the rollout to go on.
 func (a *Agent) mayDeferNews() bool {
-	if a.Settings.Poll > quickPoll {
-		return false
-	}
-	if a.state == Blocked {
-		return a.why.Has(reason.AwaitsRollout, reason.RolloutPaused, reason.Preparing)
-	}
-	return a.state.isOneOf(Idle, Closed, Queued)
+	awaitsRollout := a.state == Blocked && a.why.Has(reason.AwaitsRollout, reason.RolloutPaused, reason.Preparing)
+	onlyWaits := awaitsRollout || a.state.isOneOf(Idle, Closed, Queued)
+	return onlyWaits && a.Settings.Poll <= quickPoll
 }
 
 // watchSchedule lets a machine go in the step after an operator has ended its hold, or opened the window of its group.
 func (a *Agent) watchSchedule(ctx context.Context, now time.Time) {
 	p := &a.poller
-	if !a.why.Has(reason.GroupWindow, reason.NoCommonWindow, reason.OnHold) {
-		p.unwatch()
-		return
-	}
 	if p.schedule == nil {
 		p.schedule = a.Group.MirrorSchedule()
+	}
+	if !a.why.Has(reason.GroupWindow, reason.NoCommonWindow, reason.OnHold) {
+		p.schedule.Stop()
+		return
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
@@ -180,15 +173,10 @@ func (a *Agent) watchSchedule(ctx context.Context, now time.Time) {
 	}
 }
 
-func (p *poller) unwatch() {
-	if p.schedule != nil {
-		p.schedule.Stop()
-	}
-	p.schedule = nil
-}
-
 // stopPolls forgets what the polls have seen.
 func (a *Agent) stopPolls() {
-	a.poller.unwatch()
+	if a.poller.schedule != nil {
+		a.poller.schedule.Stop()
+	}
 	a.poller = poller{}
 }

@@ -97,20 +97,15 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 // password. The old ones may never work again.
 func (a *Agent) sameSlot(ctx context.Context, next *Config) *slots.Slot {
 	held := a.slot()
-	if held == nil || next.Group == nil {
-		return nil
-	}
-	if next.Group.Name() != a.Group.Name() || next.Self.ID != a.Self.ID {
+	if held == nil || next.Group == nil || next.Group.Name() != a.Group.Name() || next.Self.ID != a.Self.ID {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
 	defer cancel()
 	slot, err := next.Group.Find(ctx, a.Self.ID)
-	if err != nil || slot.Fence() != held.Fence() {
-		return nil
-	}
-	if slot.Record.Claim != held.Record.Claim || !slot.Record.Since.Equal(held.Record.Since) { // another store can have the same fence
+	// The fence alone does not identify the slot, because another store can have the same one.
+	if err != nil || slot.Fence() != held.Fence() || slot.Record.Claim != held.Record.Claim || !slot.Record.Since.Equal(held.Record.Since) {
 		return nil
 	}
 	return slot

@@ -264,10 +264,8 @@ func (a *Agent) recordFailure(ctx context.Context, now time.Time, why string) er
 // isFailureAccepted reports whether the return has failed, and the machine has no slot since: an operator has
 // released it, or there is no group.
 func (a *Agent) isFailureAccepted() bool {
-	if a.bootCheck.LacksSlot() {
-		return false
-	}
-	return a.slot() == nil && a.journal.Failed == a.BootID
+	isReleased := a.slot() == nil && !a.bootCheck.LacksSlot()
+	return isReleased && a.journal.Failed == a.BootID
 }
 
 // takeFailedSlot makes the failure of a machine without a slot count like any other.

@@ -68,10 +68,8 @@ func (w *Watch) IsDue(now time.Time, isOnTrial bool) bool {
 
 // ForgetUnlessNeeded forgets that the machine is unhealthy if nobody relies on its checks anymore.
 func (w *Watch) ForgetUnlessNeeded(isOnTrial bool) {
-	if w.isAlwaysOn || isOnTrial {
-		return
-	}
-	if w.KnowsSoak() && w.Journal.IsUnhealthy() {
+	mayBeNeeded := w.isAlwaysOn || isOnTrial || !w.KnowsSoak()
+	if !mayBeNeeded && w.Journal.IsUnhealthy() {
 		w.SetHealthy()
 	}
 }

@@ -74,7 +74,7 @@ func (p *Participant) compare(ctx context.Context, t *task, now time.Time) error
 	result := comparison{plan: c.plan, at: now, stamp: versions.Stamp, newer: update.Newer(c.plan, slices.Concat(versions.ByStage...))}
 
 	// Each version is asked of the earliest stage that has its package.
-	unasked, asked := slices.Clone(result.newer), []int{}
+	unasked := result.newer
 	for stage, tried := range versions.ByStage {
 		wanted := update.Newer(unasked, tried)
 		if len(wanted) == 0 {
@@ -83,10 +83,10 @@ func (p *Participant) compare(ctx context.Context, t *task, now time.Time) error
 		if err := inbox.Want(ctx, &t.Assignment, stage, platform, wanted); err != nil {
 			return err
 		}
-		unasked, asked = without(unasked, wanted), append(asked, stage)
-	}
-	if len(asked) > 0 {
-		result.stage = asked[0]
+		if len(unasked) == len(result.newer) { // this is the first stage that is asked
+			result.stage = stage
+		}
+		unasked = without(unasked, wanted)
 	}
 
 	*c = result

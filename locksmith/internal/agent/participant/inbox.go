@@ -176,12 +176,10 @@ func (p *Participant) readUsers(ctx context.Context, assignments []rollout.Assig
 // checkStages finds out whether an earlier stage is done, updates again, or has recorded other versions. No watch reports
 // that: each machine of the stage would wake all others.
 func (p *Participant) checkStages(ctx context.Context, now time.Time) {
-	if !p.hasRead {
-		return
-	}
 	for _, t := range p.Tasks {
 		awaitsOthers := t.awaitsStage() || t.isAhead()
-		if !awaitsOthers || now.Sub(t.stageAt).Abs() < p.stageInterval(t) {
+		isDue := p.hasRead && now.Sub(t.stageAt).Abs() >= p.stageInterval(t)
+		if !awaitsOthers || !isDue {
 			continue
 		}
 

@@ -113,11 +113,9 @@ func (p *Participant) HasOpenTasks() bool {
 
 // Follows reports whether the agent reads its inbox. If its settings allow no rollouts, it needs no permission for that.
 func (p *Participant) Follows() bool {
-	hasStore := p.Rollouts != nil && p.Group != nil
-	if !hasStore || p.BootID == "" { // the boot ID is known once the agent has started
-		return false
-	}
-	return p.Settings.Rollouts.Any() || p.HasOpenTasks()
+	canRead := p.Rollouts != nil && p.Group != nil && p.BootID != "" // the boot ID is known once the agent has started
+	mayBeAsked := p.Settings.Rollouts.Any() || p.HasOpenTasks()
+	return canRead && mayBeAsked
 }
 
 // News is what the rest of the agent must know about a read of the rollouts.

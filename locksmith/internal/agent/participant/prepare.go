@@ -73,10 +73,9 @@ func (p *Participant) nextUpdate(now time.Time) *task {
 	if len(candidates) == 0 {
 		return nil
 	}
-	if due := p.filter(func(t *task) bool { return p.isPending(t, now) && p.isDue(t, now) }); len(due) > 0 {
-		candidates = due
-	}
-	return slices.MinFunc(candidates, func(a, b *task) int { return a.Rollout.BeginsAt().Compare(b.Rollout.BeginsAt()) })
+	slices.SortStableFunc(candidates, func(a, b *task) int { return a.Rollout.BeginsAt().Compare(b.Rollout.BeginsAt()) })
+	firstDue := slices.IndexFunc(candidates, func(t *task) bool { return p.isDue(t, now) })
+	return candidates[max(0, firstDue)]
 }
 
 // isPending reports whether a task is a [PendingUpdate].

@@ -29,13 +29,10 @@ func (p *Participant) LastKeptRestart() time.Time {
 
 // FindFailedRestarts takes all slots with the machine's id, and picks those that [Participant.Recheck] looks after.
 func (p *Participant) FindFailedRestarts(held []*slots.Slot) {
-	if p.Units == nil {
-		return
-	}
-
 	var found rechecks
 	for _, slot := range held {
-		if !p.isOwnRestart(&slot.Record) || !restart.HasEnded(p.Units, slot) {
+		canCheck := p.Units != nil && p.isOwnRestart(&slot.Record)
+		if !canCheck || !restart.HasEnded(p.Units, slot) {
 			continue
 		}
 		r := &restart.Recheck{}
@@ -56,10 +53,8 @@ func (p *Participant) isOwnRestart(r *slots.Record) bool {
 		return false
 	}
 	isItsBoot := func(id string) bool { return strings.HasPrefix(id, r.BootID) } // agents append their soft reboots
-	if isItsBoot(p.BootID) {
-		return true
-	}
-	return slots.SameHost(r.Hostname, p.Self.Hostname) && slices.ContainsFunc(p.Journal.Boots, isItsBoot)
+	isOfEarlierBoot := slots.SameHost(r.Hostname, p.Self.Hostname) && slices.ContainsFunc(p.Journal.Boots, isItsBoot)
+	return isItsBoot(p.BootID) || isOfEarlierBoot
 }
 
 // Recheck checks the units of failed restarts once, and releases the slots of those that are healthy again.

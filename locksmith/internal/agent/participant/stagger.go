@@ -34,10 +34,8 @@ func (t *task) isAtBack() bool {
 
 // isStaggered reports whether the delay applies. A machine that is in the queue already, or has a slot, goes on.
 func (p *Participant) isStaggered(t *task) bool {
-	if t.isReboot() && p.reboot.HasJoined {
-		return false
-	}
-	return t.isAtBack() && t.Rollout.Paused == nil
+	hasJoined := t.isReboot() && p.reboot.HasJoined
+	return t.isAtBack() && !hasJoined && t.Rollout.Paused == nil
 }
 
 // whyStaggered returns a reason until the machine's time has come.

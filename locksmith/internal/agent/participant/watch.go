@@ -17,15 +17,6 @@ type deferral struct {
 	hasNews      atomic.Bool // a change has been deferred since the last read
 }
 
-// applies reports whether a change can wait. For front, see [rollout.Inbox.Watch].
-func (d *deferral) applies(front string) bool {
-	if front == "" {
-		return d.otherChanges.Load()
-	}
-	own := d.sortKey.Load()
-	return own != nil && *own > front
-}
-
 // Watch starts or stops the watch of the inbox. After an outage, the machine's report comes first. Call it before each step.
 // mayDefer says that the machine only waits, and that its agent's polls find each change within a minute.
 func (p *Participant) Watch(ctx context.Context, mayDefer bool) {
@@ -53,8 +44,14 @@ func (p *Participant) Watch(ctx context.Context, mayDefer bool) {
 // HasDeferred reports whether a change waits for the next full poll. The quicker polls must pass over it.
 func (p *Participant) HasDeferred() bool { return p.deferral.hasNews.Load() }
 
+// onChange wakes the agent, unless the change can wait. For front, see [rollout.Inbox.Watch].
 func (p *Participant) onChange(front string) {
-	if p.deferral.applies(front) {
+	canWait := p.deferral.otherChanges.Load()
+	if front != "" { // a rollout has started
+		own := p.deferral.sortKey.Load()
+		canWait = own != nil && *own > front
+	}
+	if canWait {
 		p.deferral.hasNews.Store(true)
 		return
 	}

@@ -24,12 +24,13 @@ type Presence struct {
 	Waiter slots.Waiter
 	Member string // name of the store's member on this machine, "" if there is none
 
-	ChecksGroupName bool // see [slots.Group.CheckName]
+	ChecksGroupName bool   // see [slots.Group.CheckName]
+	GroupNote       string // tells operators why the name of the group may be wrong
 
-	groupName  groupName
-	reportedAt time.Time        // when the store last confirmed the status
-	polled     continuity.Stamp // of its keys at the last poll; unknown if the agent has written them since
-	memberAt   time.Time        // when the store last confirmed Member
+	acceptedGroup *slots.Group     // whose name has passed the check; nil: none yet
+	reportedAt    time.Time        // when the store last confirmed the status
+	polled        continuity.Stamp // of its keys at the last poll; unknown if the agent has written them since
+	memberAt      time.Time        // when the store last confirmed Member
 
 	looksHealthy bool // by the status that the store has
 }
