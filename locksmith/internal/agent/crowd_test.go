@@ -214,7 +214,7 @@ func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *sim
 			Machine: guarded{machine, &quorum.Guard{Store: client, Prefix: slots.DefaultPrefix, Machine: self, IsRemote: true}},
 		},
 		Metrics: NewMetrics(prometheus.NewRegistry(), schedule), ChecksGroupName: true,
-		OnStatus: func(s slots.Status, _ time.Duration) { m.state.Store(string(s.State)) },
+		OnStatus: func(s slots.Status, _ time.Duration) { m.state.Store(s.State) },
 	}).Run(ctx)
 }
 
