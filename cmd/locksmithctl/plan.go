@@ -31,6 +31,8 @@ func planCommand(f *pflag.FlagSet) command {
   unknown  its agent cannot tell whether it needs a reboot
   idle     needs no reboot ("settled" in JSON); listed with --all
 
+The first line shows the limit that leaves the fewest slots free, which may be that of the cluster.
+Machines that count as down without a slot, such as missing ones, count as taken slots there.
 Above the table, plan names the restarts on machines without an agent, and the groups of their slots.`,
 		Example: `  locksmithctl plan
   locksmithctl --group web plan --all -o json`,
