@@ -67,6 +67,9 @@ var changes = map[string]change{
 	"Python and Node reuse a session for any name":                  {test: "TestLibraries"},
 	"Python releases a cancelled block without waiting for threads": {test: "TestLibraries"},
 	"Python never releases a lock inside its `with` block":          {test: "TestLibraries"},
+
+	"Members and agents before e50cfaa0 are not supported": {test: "TestMemberThatIsTooOldIsCutOff"},
+	"Summaries count every machine that is down":           {test: "TestSummaryNamesFullLimits"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
