@@ -139,9 +139,6 @@ func (g *GroupView) addMark(path string, kv *mvccpb.KeyValue) error {
 	var mark missingMark
 	err := decodeListed(kv, path, &mark, &mark.Machine)
 	if mark.modified != 0 {
-		if g.marks == nil {
-			g.marks = map[string]missingMark{}
-		}
 		g.marks[path] = mark
 	}
 	return err

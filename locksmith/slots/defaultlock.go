@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
@@ -46,15 +45,10 @@ func (r *Request) otherGroups() []string {
 	return slices.DeleteFunc(slices.Clone(r.listing.groups), func(group string) bool { return group == r.Group })
 }
 
-// attachListings completes the default locks among some records from the entries that s has.
-func (s *Snapshot) attachListings(records []*Request) {
-	byID := map[string][]Machine{}
-	for i := range records {
-		if records[i].IsDefaultLock() {
-			byID[records[i].ID] = nil
-		}
-	}
-	if len(byID) == 0 {
+// attachListings completes the default locks among some requests from the entries that s has.
+func (s *Snapshot) attachListings(requests []*Request) {
+	locks := slices.DeleteFunc(slices.Clone(requests), func(r *Request) bool { return !r.IsDefaultLock() })
+	if len(locks) == 0 {
 		return
 	}
 
@@ -62,16 +56,18 @@ func (s *Snapshot) attachListings(records []*Request) {
 	if list == nil {
 		list = s.machines()
 	}
+	byID := map[string][]Machine{}
+	for _, r := range locks {
+		byID[r.ID] = nil
+	}
 	for i := range list {
 		if found, isLocked := byID[list[i].ID]; isLocked {
 			byID[list[i].ID] = append(found, list[i])
 		}
 	}
 
-	for i := range records {
-		if records[i].IsDefaultLock() {
-			records[i].attachListing(byID[records[i].ID])
-		}
+	for _, r := range locks {
+		r.attachListing(byID[r.ID])
 	}
 }
 
@@ -96,11 +92,6 @@ func (r *Request) attachListing(entries []Machine) {
 		r.listing.hostname = entries[0].Hostname
 		r.Hostname, r.Zone = cmp.Or(r.Hostname, entries[0].Hostname), cmp.Or(r.Zone, entries[0].Zone)
 	}
-}
-
-// identity returns the machine of a default lock. It has no group, so that it matches its other records in either group.
-func (l *listing) identity(id string) machine.Identity {
-	return machine.Identity{ID: id, Hostname: l.hostname}
 }
 
 // locateLocks adds to s the entries of the machines that hold a default lock or ask for one, and the terms of the groups of the
@@ -144,16 +135,15 @@ func (l *loader) locateLocks(t *operation, s *Snapshot) error {
 
 // readOtherTerms adds to s the terms of the other groups in which some default locks count.
 func (t *operation) readOtherTerms(s *Snapshot, locks []Request) error {
-	groups := map[string]bool{}
+	var groups []string
 	for i := range locks {
-		for _, name := range locks[i].otherGroups() {
-			groups[name] = true
-		}
+		groups = append(groups, locks[i].otherGroups()...)
 	}
+	slices.Sort(groups)
 
 	// The index of a semaphore must not depend on these groups: its clients have read it without them.
 	index := s.modified
-	for name := range groups {
+	for _, name := range slices.Compact(groups) {
 		if err := t.readInto(s, t.sibling(name).gets()...); err != nil {
 			return err
 		}
@@ -192,12 +182,8 @@ func (t *operation) readEntries(groups, ids []string) ([]Machine, error) {
 	}
 
 	list := newSnapshot(0)
-	for some := range slices.Chunk(reads, readsAtOnce) {
-		if err := t.readInto(list, some...); err != nil {
-			return nil, err
-		}
-	}
-	return list.machines(), nil
+	err := t.readInto(list, reads...)
+	return list.machines(), err
 }
 
 // machines returns the entries of all groups.

@@ -3,6 +3,11 @@ package slots
 import (
 	"errors"
 	"fmt"
+	"slices"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/coordd/coordd/proto/reserved"
 )
 
 // Errors for errors.Is.
@@ -38,4 +43,23 @@ func UnlessEnded(err error) error {
 		return nil
 	}
 	return err
+}
+
+// withNeededRole adds to the store's refusal of some operations which role permits them.
+func withNeededRole(refusal error, prefix string, ops []clientv3.Op) error {
+	table := reserved.Table(prefix)
+	roles := reserved.RoleReboots + " or " + reserved.RoleOperator
+	for _, op := range ops {
+		if e, _ := reserved.Find(table, string(op.KeyBytes())); !op.IsGet() && isForOperators(e) {
+			roles = reserved.RoleOperator
+		}
+	}
+	if prefix != DefaultPrefix {
+		roles += ", granted with --locksmith-prefix " + prefix
+	}
+	return fmt.Errorf("%w: the user needs the role %s", refusal, roles)
+}
+
+func isForOperators(e reserved.Entry) bool {
+	return slices.Equal(e.Writers, []string{reserved.RoleOperator})
 }

@@ -11,9 +11,10 @@ import (
 
 // Identity returns the machine of the record. The group of a restart's machine is its Home.
 func (r *Request) Identity() machine.Identity {
-	if r.listing != nil {
-		return r.listing.identity(r.ID)
+	if r.listing != nil { // a default lock has no group, so that it matches its machine's other records in either group
+		return machine.Identity{ID: r.ID, Hostname: r.listing.hostname}
 	}
+
 	i := machine.Identity{ID: r.ID, Group: cmp.Or(r.Home, r.Group), Hostname: r.Hostname, BootID: r.BootID}
 	if r.lacksHome() {
 		i.Group = ""
@@ -33,12 +34,6 @@ func (s *Status) Identity() machine.Identity {
 // Identity returns the machine of the entry.
 func (m *Machine) Identity() machine.Identity {
 	return machine.Identity{ID: m.ID, Group: m.Group, Hostname: m.Hostname, BootID: m.BootID}
-}
-
-// IsOf reports whether the record is of the machine that has this host name or has had one of
-// these boot ids, and not of a clone with the same machine id. Unlike for [machine.Identity.Is], an empty name is a name.
-func (r *Request) IsOf(hostname string, boots ...string) bool {
-	return machine.Identity{Boots: boots}.HasBooted(r.BootID) || machine.SameHost(r.Hostname, hostname)
 }
 
 // SameHost is [machine.SameHost].

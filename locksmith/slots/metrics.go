@@ -26,15 +26,11 @@ const (
 // within a second. A restart counts in its own group and in that of its machine.
 //
 // Missing machines are also reported for other groups, up to 100 of them: such a group may have no agent left to report them.
-func NewCollector(groups ...*Group) prometheus.Collector { return newCollector(groups, nil) }
+func NewCollector(groups ...*Group) prometheus.Collector { return NewFleetCollector(nil, groups...) }
 
 // NewFleetCollector is NewCollector that adds the groups of the fleet that have a holder, a policy or a standing at the time of
-// the scrape, up to 64 groups in all.
+// the scrape, up to 64 groups in all. A nil fleet adds none.
 func NewFleetCollector(fleet *Scope, groups ...*Group) prometheus.Collector {
-	return newCollector(groups, fleet)
-}
-
-func newCollector(groups []*Group, fleet *Scope) *collector {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, []string{"group"}, nil)
 	}

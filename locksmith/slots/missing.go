@@ -53,11 +53,8 @@ func (m *monitor) review(s *Snapshot) (due []monitorWrite) {
 // fleet and of the store. Each machine counts once, so one whose agent keeps crashing does not hide the others.
 func (m *monitor) awaitReturns(c *census) {
 	if m.isTrusted() {
-		m.hasReturned = nil
+		clear(m.hasReturned)
 		return
-	}
-	if m.hasReturned == nil {
-		m.hasReturned = map[string]bool{}
 	}
 
 	isSilent := map[string]bool{}
@@ -115,7 +112,7 @@ func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsa
 
 	for path, mark := range view.marks {
 		if !isAbsent[path] {
-			due = append(due, m.unmark(g, mark))
+			due = append(due, m.replace(g, mark, clientv3.OpDelete(g.markKey(&mark.Machine))))
 		}
 	}
 	return due
@@ -198,10 +195,6 @@ func (m *monitor) replace(g *Group, mark missingMark, op clientv3.Op) monitorWri
 		}
 		return []clientv3.Op{op}, nil
 	}, "")
-}
-
-func (m *monitor) unmark(g *Group, mark missingMark) monitorWrite {
-	return m.replace(g, mark, clientv3.OpDelete(g.markKey(&mark.Machine)))
 }
 
 // save adds to the time for which a machine has been missing, so that the next monitor continues from there.

@@ -96,7 +96,7 @@ func newMonitor(g *Group, name string, log *slog.Logger, now func() time.Time) *
 		}
 	}
 	return &monitor{
-		own: g, fleet: g.Fleet, log: log, now: now, answered: now(), trustedAt: now().Add(statusTTL),
+		own: g, fleet: g.Fleet, log: log, now: now, answered: now(), trustedAt: now().Add(statusTTL), hasReturned: map[string]bool{},
 		candidate: election.New(election.Config{
 			Client: g.client, Txn: txn("elect the monitor"), Key: g.prefix + monitorKey, Name: name, Flags: []string{g.prefix + callsKey},
 			Peers: g.prefix + agents, IsCutOff: g.IsCutOff,
@@ -134,7 +134,7 @@ func (m *monitor) noteAnswer(at time.Time) {
 
 // distrust keeps the monitor from calling any machine missing until all agents have had time to report again.
 func (m *monitor) distrust() {
-	m.trustedAt, m.unsaved, m.hasReturned = m.now().Add(outageGrace), nil, nil
+	m.trustedAt, m.unsaved, m.hasReturned = m.now().Add(outageGrace), nil, map[string]bool{}
 }
 
 func (m *monitor) isTrusted() bool { return !m.now().Before(m.trustedAt) }

@@ -149,18 +149,14 @@ func (o *Obstacle) howToForget() string {
 }
 
 // likelierGone returns the one of two machines that a refusal should advise to forget: missing ones come before silent ones,
-// and those before unhealthy ones. Either may be nil. It returns nil if neither can be forgotten.
-func likelierGone(a, b *Obstacle) *Obstacle {
-	for _, cause := range []Cause{Missing, Silent, Unhealthy} {
-		isA, isB := a != nil && a.Cause == cause, b != nil && b.Cause == cause
-		switch {
-		case isA && isB:
-			return slices.MinFunc([]*Obstacle{a, b}, func(x, y *Obstacle) int { return cmp.Compare(x.Name(), y.Name()) })
-		case isA:
-			return a
-		case isB:
-			return b
-		}
+// and those before unhealthy ones. best is the choice so far, or nil. It stays if o cannot be forgotten.
+func likelierGone(best, o *Obstacle) *Obstacle {
+	rank := func(x *Obstacle) int { return slices.Index([]Cause{Missing, Silent, Unhealthy}, x.Cause) }
+	if rank(o) < 0 {
+		return best
 	}
-	return nil
+	if best == nil || cmp.Or(cmp.Compare(rank(o), rank(best)), cmp.Compare(o.Name(), best.Name())) < 0 {
+		return o
+	}
+	return best
 }

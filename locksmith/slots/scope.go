@@ -80,12 +80,20 @@ func (s *Scope) gets() []clientv3.Op {
 	return ops
 }
 
-func (t *operation) readTerms() (Terms, error) {
+// readTerms reads the terms of the operation's scope. It fails if a check does.
+func (t *operation) readTerms(checks ...Check) (Terms, error) {
 	seen, err := t.readSnapshot(t.gets()...)
 	if err != nil {
 		return Terms{}, err
 	}
-	return *seen.terms(t.group), nil
+
+	terms := *seen.terms(t.group)
+	for _, check := range checks {
+		if err := check(terms); err != nil {
+			return Terms{}, err
+		}
+	}
+	return terms, nil
 }
 
 // readTermsIfIntact returns empty terms if they are damaged. No machine gets a slot then, but reports and releases must go on.
@@ -100,21 +108,6 @@ func (t *operation) readTermsIfIntact() (Terms, error) {
 // Check sees the terms to which a change is about to be applied, and can refuse the change with an error. The change is
 // committed only if these terms are still current. Otherwise the check is called again, with the newer ones.
 type Check func(Terms) error
-
-// readCheckedTerms is readTerms that fails if a check does.
-func (t *operation) readCheckedTerms(checks []Check) (Terms, error) {
-	terms, err := t.readTerms()
-	if err != nil {
-		return Terms{}, err
-	}
-
-	for _, check := range checks {
-		if err := check(terms); err != nil {
-			return Terms{}, err
-		}
-	}
-	return terms, nil
-}
 
 // Terms reads the policy and the standing, linearizably. Both may be zero values.
 func (s *Scope) Terms(ctx context.Context) (Terms, error) {
@@ -134,7 +127,7 @@ func (s *Scope) ChangePolicy(ctx context.Context, change func(*Policy), checks .
 func (s *Scope) ChangeTerms(ctx context.Context, change func(*Policy, *Schedule), checks ...Check) (old, changed Terms, err error) {
 	t := s.begin(ctx, "set policy")
 	err = t.change(func() ([]clientv3.Op, error) {
-		was, err := t.readCheckedTerms(checks)
+		was, err := t.readTerms(checks...)
 		if err != nil {
 			return nil, err
 		}
@@ -205,7 +198,7 @@ func (t *operation) once(event *Event, checks []Check, change func(Terms) ([]cli
 			}
 		}
 
-		terms, err := t.readCheckedTerms(checks)
+		terms, err := t.readTerms(checks...)
 		if err != nil {
 			return nil, err
 		}

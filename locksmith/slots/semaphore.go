@@ -104,8 +104,9 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 		if err != nil {
 			return nil, err
 		}
-		t.class = to.classAfter(v.group(g.group))
-		if l.asking = g.joining(v, to, time.Now()); len(l.asking) > 0 {
+		l.asking = g.joining(v, to, time.Now())
+		t.class = to.classAfter(v.group(g.group), l.asking)
+		if len(l.asking) > 0 {
 			if err := l.locateLocks(t, v); err != nil {
 				return nil, err
 			}
@@ -133,15 +134,10 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 	return cmp.Or(t.wrote, changed), "", nil
 }
 
-// classAfter returns the class of the swap that changes a group to s.
-func (s semaphore) classAfter(g *GroupView) writeClass {
-	for _, id := range s.Holders {
-		if _, holds := HolderOf(g.Holders, id); !holds {
-			return startWrite
-		}
-	}
+// classAfter returns the class of the swap that changes a group to s, given the machines that get a slot by it.
+func (s semaphore) classAfter(g *GroupView, joining []Request) writeClass {
 	switch was := g.Policy.MaxOr(DefaultMax); {
-	case s.Max > was:
+	case len(joining) > 0, s.Max > was:
 		return startWrite
 	case s.Max < was:
 		return stopWrite

@@ -159,16 +159,22 @@ func newSnapshot(revision int64) *Snapshot {
 	return &Snapshot{Groups: map[string]*GroupView{}, Revision: revision, modified: 1}
 }
 
-// readInto adds the answers of further reads to a snapshot, although they are of a later revision.
+// readInto adds the answers of any number of further reads to a snapshot, although they are of a later revision.
 func (t *operation) readInto(s *Snapshot, ops ...clientv3.Op) error {
-	answers, _, err := t.read(ops...)
-	s.add(t.prefix, answers...)
-	return err
+	const readsAtOnce = 120 // below etcd's limit for a transaction
+	for some := range slices.Chunk(ops, readsAtOnce) {
+		answers, _, err := t.read(some...)
+		if err != nil {
+			return err
+		}
+		s.add(t.prefix, answers...)
+	}
+	return nil
 }
 
 func (s *Snapshot) group(name string) *GroupView {
 	if s.Groups[name] == nil {
-		s.Groups[name] = &GroupView{Holders: []Record{}}
+		s.Groups[name] = &GroupView{Holders: []Record{}, marks: map[string]missingMark{}}
 	}
 	return s.Groups[name]
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
+	"github.com/coordd/coordd/recipes/retry"
 )
 
 // All requests of this package go through an [operation]. It retries through the loss of members, and turns what a change has
@@ -187,16 +188,15 @@ func (t *operation) backOff(err error) error {
 	if t.ctx.Err() == nil && !storeerr.IsTransient(err) {
 		return t.wrap(err)
 	}
-	select {
-	case <-time.After(t.delay):
+	if retry.Sleep(t.ctx, t.delay) {
 		t.delay = min(2*t.delay, maxBackoff)
 		return nil
-	case <-t.ctx.Done():
-		if !errors.Is(err, t.ctx.Err()) {
-			err = fmt.Errorf("%w: %w", t.ctx.Err(), err)
-		}
-		return t.wrap(err)
 	}
+
+	if !errors.Is(err, t.ctx.Err()) {
+		err = fmt.Errorf("%w: %w", t.ctx.Err(), err)
+	}
+	return t.wrap(err)
 }
 
 func (t *operation) wrap(err error) error {
