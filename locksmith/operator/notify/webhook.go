@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -138,11 +139,8 @@ func (e *statusError) Error() string {
 
 // blamesContent reports whether the status says that the body of the request is wrong.
 func (e *statusError) blamesContent() bool {
-	switch e.status {
-	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
-		return true
-	}
-	return false
+	ofContent := []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity}
+	return slices.Contains(ofContent, e.status)
 }
 
 // mayAcceptOthers reports whether the cause may be in the event. Firewalls answer 403 for that, and faulty handlers 500.

@@ -10,13 +10,10 @@ import (
 
 // The console loads an excerpt again after each change, often over a slow link. So excerpts are compressed for clients that accept it.
 
-// gzipped wraps a document that is sent compressed.
-type gzipped struct{ document any }
-
-func (g gzipped) encode() []byte {
+func compress(text []byte) []byte {
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
-	_, _ = w.Write(encode(g.document)) // a buffer never fails
+	_, _ = w.Write(text) // a buffer never fails
 	_ = w.Close()
 	return packed.Bytes()
 }

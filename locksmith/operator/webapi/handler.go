@@ -100,17 +100,6 @@ var routes = map[string]route{
 	"rollout/skip":   {"POST", "group id machines reason dry_run", (*request).skip},
 }
 
-// Patterns returns the patterns of all routes for http.ServeMux.
-func Patterns() (patterns []string) {
-	for name, r := range routes {
-		for _, method := range strings.Split(r.methods, ", ") {
-			patterns = append(patterns, method+" "+base+name)
-		}
-	}
-	slices.Sort(patterns)
-	return patterns
-}
-
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -142,10 +131,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	if q.in, err = slots.NewGroup(h.Client, slots.DefaultPrefix, q.Group); err != nil {
 		return err
 	}
-	q.client, q.of = h.Client, &q.in.Scope
-	if q.Cluster {
-		q.of = q.in.Fleet
-	}
+	q.client = h.Client
 
 	// These routes read the store more than once.
 	switch name {
@@ -157,6 +143,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 		return h.waitForRollout(w, r, q)
 	}
 
+	if q.wantsExcerpt() && acceptsGzip(r) {
+		w.Header().Set("Content-Encoding", "gzip")
+	}
 	return h.respond(r.Context(), w, func(ctx context.Context) (any, error) {
 		if err := h.identify(r, q); err != nil {
 			return nil, err
@@ -164,12 +153,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 		if err := q.rejectMissing(name, strings.Fields(route.fields)); err != nil {
 			return nil, err
 		}
-
-		document, err := route.handle(q, ctx)
-		if q.wantsExcerpt() && acceptsGzip(r) {
-			return gzipped{document}, err
-		}
-		return document, err
+		return route.handle(q, ctx)
 	})
 }
 
@@ -186,7 +170,8 @@ func (h *Handler) identify(r *http.Request, q *request) error {
 	return nil
 }
 
-// respond sends the document that answer returns, unless it is nil. At most maxReaders requests make their documents at once.
+// respond sends the document that answer returns, unless it is nil, in the encoding that the header of w names. At most maxReaders
+// requests make their documents at once.
 func (h *Handler) respond(ctx context.Context, w http.ResponseWriter, answer func(context.Context) (any, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -205,12 +190,9 @@ func (h *Handler) respond(ctx context.Context, w http.ResponseWriter, answer fun
 	if err != nil || document == nil {
 		return err
 	}
-	var text []byte
-	if g, ok := document.(gzipped); ok {
-		w.Header().Set("Content-Encoding", "gzip")
-		text = g.encode()
-	} else {
-		text = encode(document)
+	text := encode(document)
+	if w.Header().Get("Content-Encoding") == "gzip" {
+		text = compress(text)
 	}
 
 	release() // a slow client must not hold up others

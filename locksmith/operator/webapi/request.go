@@ -42,7 +42,6 @@ type request struct {
 	by       string       // who makes the request, see identify
 	hasUsers bool         // the store asks its clients who they are
 	in       *slots.Group // the group that Group names
-	of       *slots.Scope // that group or, with Cluster, all groups
 }
 
 // seenFields say what the client saw when it chose an action. They are those of [operator.Seen].

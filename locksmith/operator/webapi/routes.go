@@ -8,10 +8,11 @@ import (
 	"github.com/coordd/coordd/locksmith/operator"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/recipes/input"
 )
 
-// This file has the routes that show groups, and those that change their slots and limits. Each calls the code that locksmithctl calls.
-// The handler has checked that the machine and the reason are there: see [request.rejectMissing].
+// This file has the routes that show groups, and those that change their slots, limits and schedules. Each calls the code that
+// locksmithctl calls. The handler has checked that the machine and the reason are there: see [request.rejectMissing].
 
 // Groups are all groups that have keys in the store, by name.
 type Groups struct {
@@ -48,7 +49,10 @@ func (q *request) history(ctx context.Context) (any, error) {
 	if q.Lines < 1 {
 		return nil, invalid("lines is %d: give at least 1", q.Lines)
 	}
-	return q.of.History(ctx, q.Lines)
+	if q.Cluster {
+		return q.in.Fleet.History(ctx, q.Lines)
+	}
+	return q.in.History(ctx, q.Lines)
 }
 
 func (q *request) pause(ctx context.Context) (any, error) {
@@ -77,4 +81,60 @@ func (q *request) unlock(ctx context.Context) (any, error) {
 
 func (q *request) forget(ctx context.Context) (any, error) {
 	return q.actions().Forget(ctx, q.Machine, q.Reason)
+}
+
+// scheduleFields are the fields of hold and set-schedule. Those that are nil leave their part of the schedule as it is.
+type scheduleFields struct {
+	For          string    `json:"for"`
+	Windows      *[]string `json:"windows"`
+	Blackouts    *[]string `json:"blackouts"`
+	PauseBetween *string   `json:"pause_between"`
+}
+
+func (q *request) hold(ctx context.Context) (any, error) {
+	length, err := input.RetentionUpTo(q.For, slots.MaxDuration)
+	if err != nil {
+		return nil, invalid("for: %v", err)
+	}
+	return q.actions().Hold(ctx, q.Machine, length, q.Reason, q.Force)
+}
+
+func (q *request) unhold(ctx context.Context) (any, error) {
+	return q.actions().Unhold(ctx, q.Machine)
+}
+
+// changedSchedule is the answer of set-schedule.
+type changedSchedule struct {
+	slots.Schedule
+	operator.Remarks
+}
+
+func (q *request) setSchedule(ctx context.Context) (_ any, err error) {
+	if q.Windows == nil && q.Blackouts == nil && q.PauseBetween == nil {
+		return nil, invalid("give windows, blackouts or pause_between")
+	}
+
+	var pause time.Duration
+	if q.PauseBetween != nil {
+		if pause, err = input.UnambiguousDuration(*q.PauseBetween); err != nil {
+			return nil, invalid("pause_between: %v", err)
+		}
+	}
+
+	changed, err := q.actions().ChangePolicy(ctx, false, func(_ *slots.Policy, s *slots.Schedule) bool {
+		if q.Windows != nil {
+			s.Windows = *q.Windows
+		}
+		if q.Blackouts != nil {
+			s.Blackouts = *q.Blackouts
+		}
+		if q.PauseBetween != nil {
+			s.PauseBetweenSeconds = int64((pause + time.Second - 1) / time.Second) // rounded up
+		}
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	return changedSchedule{changed.Schedule, changed.Remarks}, nil
 }

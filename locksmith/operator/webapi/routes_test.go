@@ -2,6 +2,7 @@ package webapi
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -13,7 +14,18 @@ func TestRoutesAreListed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := strings.Join(Patterns(), "\n") + "\n"; string(listed) != want {
+	if want := strings.Join(patterns(), "\n") + "\n"; string(listed) != want {
 		t.Errorf("%s must contain:\n%s", file, want)
 	}
+}
+
+// patterns returns the patterns of all routes, in the form of http.ServeMux.
+func patterns() (all []string) {
+	for name, r := range routes {
+		for method := range strings.SplitSeq(r.methods, ", ") {
+			all = append(all, method+" "+base+name)
+		}
+	}
+	slices.Sort(all)
+	return all
 }
