@@ -67,8 +67,8 @@ func (a *Actions) Unlock(ctx context.Context, q UnlockRequest) (*Unlocked, error
 	}
 
 	// The slot may not have been all that kept the others waiting.
-	if after, err := plan.Read(ctx, a.Group); err == nil {
-		result.Warnings = stillAwaited(after, record.ID)
+	if after, err := a.Group.Snapshot(ctx); err == nil {
+		result.Warnings = stillAwaited(after, a.Group.Name(), record.ID, time.Now())
 	}
 	result.Warnings = append(result.Warnings, a.unfinishedUpdate(ctx, &record)...)
 	if other != nil {
@@ -100,25 +100,23 @@ func (a *Actions) whoGoesNext(ctx context.Context, slot *slots.Record) []string 
 }
 
 // stillAwaited warns that others wait for a machine although its slot has been released.
-func stillAwaited(p *plan.Plan, id string) (warnings []string) {
+func stillAwaited(fleet *slots.Snapshot, group, id string, now time.Time) (warnings []string) {
+	p := plan.Of(fleet, group, now)
+	awaited := p.AwaitedByLaterStages(fleet.Facts(group), now)
 	for _, m := range p.Machines {
 		switch {
 		case m.ID != id:
 		case m.IsDownForHealth():
 			warnings = append(warnings, "this accepts the failed units of "+m.Name()+", so other machines may now follow it. "+
 				"It still counts as down while a health check of its settings fails. To continue in any case, run: "+m.ForgetCommand(p.Group))
-		case m.IsAbsent() && (m.Down || hasLaterStage(p.Machines, m.Stage)):
+		case m.IsAbsent() && (m.Down || awaited.Get(m.Identity())):
 			warnings = append(warnings, m.Name()+" does not respond, so others may still wait for it. "+
 				"To continue without it, run: "+m.ForgetCommand(p.Group))
-		case m.Failed && hasLaterStage(p.Machines, m.Stage):
+		case m.Failed && awaited.Get(m.Identity()):
 			warnings = append(warnings, "later stages wait until "+m.Name()+" passes its health checks, or has their stage")
 		}
 	}
 	return warnings
-}
-
-func hasLaterStage(machines []plan.Machine, stage int) bool {
-	return slices.ContainsFunc(machines, func(m plan.Machine) bool { return m.Stage > stage })
 }
 
 // unfinishedUpdate warns that a released slot has covered an update which runs or has failed.

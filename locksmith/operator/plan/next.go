@@ -5,12 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// An unlock lets another machine go down, perhaps into the same fault. This file tells the operator which one, by removing the
-// slot from a snapshot and deciding again.
+// An unlock lets another machine go down, perhaps into the same fault, and a hold or a skip may leave others waiting. This file
+// tells the operator what follows from such an action, by asking the rules "what if".
 
 const maxNamesShown = 5
 
@@ -59,4 +60,28 @@ func whoMayGo(s *slots.Snapshot, now time.Time) (names []string) {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// AwaitedByLaterStages returns the machines that the last stage of the group waits for when it asks for a reboot. facts are
+// those of the group, and the caller may have changed them.
+func (p *Plan) AwaitedByLaterStages(facts *slots.Facts, now time.Time) machine.Index[bool] {
+	want := slots.Request{Group: p.Group, Since: now}
+	for _, m := range p.Machines {
+		want.Stage = max(want.Stage, m.Stage)
+		if m.Standing == Waits && m.Request.Since.Before(want.Since) { // an earlier request waits for the soak of more machines
+			want.Since = m.Request.Since
+		}
+	}
+
+	awaited := machine.Index[bool]{}
+	_, verdict := facts.Turns(now).Next(&want)
+	for _, refused := range verdict {
+		if refused.Kind != slots.RefusedStage {
+			continue
+		}
+		for _, o := range refused.WaitsFor {
+			awaited.Set(o.Identity(), true)
+		}
+	}
+	return awaited
 }

@@ -1,0 +1,46 @@
+package operator
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// canaryAndCrowd returns a group in which only the stages make machines wait.
+func canaryAndCrowd(canary slots.Status) *slots.Snapshot {
+	canary.ID, canary.Group = "canary", "web"
+	crowd := slots.Status{ID: "crowd", Group: "web", Stage: 1, State: slots.AgentIdle}
+	g := &slots.GroupView{Agents: []slots.Status{canary, crowd}}
+	g.Policy.IgnoreMissing = true
+	return &slots.Snapshot{Groups: map[string]*slots.GroupView{"web": g}}
+}
+
+func TestUnlockWarnsOnlyIfLaterStagesWait(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		canary slots.Status
+		warns  bool
+	}{
+		{"failed", slots.Status{State: slots.AgentFailed}, true},
+		{"failed, and forgotten", slots.Status{State: slots.AgentFailed, Forgotten: true}, false},
+		{"failed in the last stage", slots.Status{State: slots.AgentFailed, Stage: 1}, false},
+		{"healthy", slots.Status{State: slots.AgentIdle}, false},
+	} {
+		got := strings.Join(stillAwaited(canaryAndCrowd(c.canary), "web", "canary", time.Now()), "\n")
+		if strings.Contains(got, "later stages wait until canary") != c.warns {
+			t.Errorf("%s: the warnings are %q", c.name, got)
+		}
+	}
+}
+
+func TestHoldWarnsOnlyIfLaterStagesWouldWait(t *testing.T) {
+	fleet := canaryAndCrowd(slots.Status{State: slots.AgentIdle})
+	for id, warns := range map[string]bool{"canary": true, "crowd": false} {
+		got := strings.Join(holdWarnings(fleet, "web", &slots.MachineHold{ID: id, Since: time.Now()}), "\n")
+		if strings.Contains(got, "later stages wait for "+id) != warns {
+			t.Errorf("for %s, the warnings are %q", id, got)
+		}
+	}
+}
