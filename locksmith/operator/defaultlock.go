@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/operator/report"
@@ -29,11 +28,8 @@ func (a *Actions) slotToUnlock(ctx context.Context, q UnlockRequest) (slot, othe
 	}
 
 	lock, err := a.defaultLockOf(ctx, &own.Record)
-	if err != nil {
-		return nil, nil, err
-	}
-	if lock == nil {
-		return own, nil, nil
+	if err != nil || lock == nil {
+		return own, nil, err
 	}
 
 	// The unlock at the end of a script must not free the slot of an agent, whose machine may be down.
@@ -84,11 +80,10 @@ func (a *Actions) defaultLockOf(ctx context.Context, r *slots.Record) (*slots.Sl
 		return nil, err
 	}
 
-	i := slices.IndexFunc(all, func(s *slots.Slot) bool {
-		return s.Record.IsDefaultLock() && slots.MayBeSameHost(s.Record.Hostname, r.Hostname)
-	})
-	if i < 0 {
-		return nil, nil
+	for _, s := range all {
+		if s.Record.IsDefaultLock() && slots.MayBeSameHost(s.Record.Hostname, r.Hostname) {
+			return s, nil
+		}
 	}
-	return all[i], nil
+	return nil, nil
 }

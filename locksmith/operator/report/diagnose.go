@@ -58,20 +58,17 @@ func hasDiedWithSlot(m *plan.Machine) bool {
 
 // diagnoseUrgent returns the problem for which a machine cannot go on without a person, or nil.
 func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
-	p := machineProblem(MachineStuck, m, explainAdvice(group, m.Name()))
-	p.Kind = KindStuck
+	p := machineProblem(MachineStuck, KindStuck, m, explainAdvice(group, m.Name()))
 	limit := m.Since.Add(stuckAfter)
 
 	switch {
 	case m.Holder != nil:
 		return diagnoseHolder(m, stuckAfter, now)
 	case m.Standing == plan.Missing && m.HasNamesake:
-		p = machineProblem(MachineMissing, m, Advice{"if it was reinstalled", m.ForgetCommand(group)})
-		p.Kind = KindMissing
+		p = machineProblem(MachineMissing, KindMissing, m, Advice{"if it was reinstalled", m.ForgetCommand(group)})
 		p.Because(reason.NoAgent, "its agent does not respond, but one with the same host name and another machine id does")
 	case m.Standing == plan.Missing:
-		p = machineProblem(MachineMissing, m, startAgent(), forgetAdvice(group, m))
-		p.Kind = KindMissing
+		p = machineProblem(MachineMissing, KindMissing, m, startAgent(), forgetAdvice(group, m))
 		p.Because(reason.NoAgent, "its agent does not respond: the machine is off or cut off, or the agent was turned off")
 	case m.Standing == plan.Settled:
 		return diagnoseHealth(group, m, stuckAfter, now)
@@ -107,19 +104,19 @@ func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now
 func diagnoseLatent(group string, m *plan.Machine, now time.Time) *Problem {
 	switch {
 	case m.Holder != nil && slices.ContainsFunc(m.Reasons, namesFailedUnit): // other checks may fail during any boot
-		return machineProblem(MachineUnhealthy, m, lookAdvice(group, m.Name())...)
+		return machineProblem(MachineUnhealthy, latent, m, lookAdvice(group, m.Name())...)
 	case m.Holder != nil:
 		return nil
 	case m.Reasons.Has(reason.Settings):
-		return machineProblem(SettingsInvalid, m, checkThere())
+		return machineProblem(SettingsInvalid, latent, m, checkThere())
 	case m.Standing == plan.Silent:
-		return machineProblem(MachineSilent, m, startAgent(), forgetAdvice(group, m))
+		return machineProblem(MachineSilent, latent, m, startAgent(), forgetAdvice(group, m))
 	case m.Failed && !isRecovering(m):
 		return brokenProblem(MachineFailed, group, m)
 	case m.Undecided && now.Sub(m.Since) > triggerGrace:
-		return machineProblem(TriggerFails, m, checkThere())
+		return machineProblem(TriggerFails, latent, m, checkThere())
 	case !m.WantedSince.IsZero() && now.Sub(m.WantedSince) > OverdueAfter:
-		return machineProblem(RebootOverdue, m, explainAdvice(group, m.Name()))
+		return machineProblem(RebootOverdue, latent, m, explainAdvice(group, m.Name()))
 	}
 	return nil
 }
@@ -127,15 +124,15 @@ func diagnoseLatent(group string, m *plan.Machine, now time.Time) *Problem {
 func namesFailedUnit(r reason.Reason) bool { return r.Code == reason.Unhealthy && r.Subject != "" }
 
 // machineProblem returns a problem with the reasons that the plan gives for a machine.
-func machineProblem(code Code, m *plan.Machine, advice ...Advice) *Problem {
-	p := newProblem(code, "", m.Identity(), advice...)
+func machineProblem(code Code, kind Kind, m *plan.Machine, advice ...Advice) *Problem {
+	p := newProblem(code, kind, m.Identity(), advice...)
 	p.Since, p.Why, p.Reasons = m.Since, strings.Join(m.Why, "; "), m.Reasons
 	return p
 }
 
 // brokenProblem is machineProblem for a machine that [plan.Machine.IsBroken].
 func brokenProblem(code Code, group string, m *plan.Machine) *Problem {
-	p := machineProblem(code, m, unhealthyAdvice(group, m)...)
+	p := machineProblem(code, latent, m, unhealthyAdvice(group, m)...)
 	p.Why += "; " + unhealthyEffect(m)
 	return p
 }
@@ -144,8 +141,7 @@ func brokenProblem(code Code, group string, m *plan.Machine) *Problem {
 func diagnoseHolder(m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
 	p := diagnoseSlot(m.Holder, m.State != "", stuckAfter, now)
 	if plan.IsUndone(m.Holder) && m.Reasons.Has(reason.DrainFailed, reason.DrainLoop) { // the slot does not tell of that
-		p = machineProblem(MachineFailed, m, slotAdvice(m.Holder)...)
-		p.Kind = KindFailed
+		p = machineProblem(MachineFailed, KindFailed, m, slotAdvice(m.Holder)...)
 	}
 	if p != nil && p.Kind == KindFailed {
 		p.Why += outlook(m)

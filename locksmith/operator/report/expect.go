@@ -1,10 +1,13 @@
 package report
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/internal/window"
 	"github.com/coordd/coordd/locksmith/line"
 	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -17,7 +20,7 @@ func (j *judge) expectTarget(t target) {
 	hasBegun := t.IsActive() || t.seen.Holder != nil
 	waitsForRelapsed := len(j.relapsed) > 0 && !t.progress.HoldsBack
 	if waitsForRelapsed && !hasBegun {
-		t.because(reason.Canary, "the update has not proved itself on "+line.Few(j.relapsed, ", ", maxNames))
+		t.because(reason.New(reason.Canary, "the update has not proved itself on "+line.Few(j.relapsed, ", ", maxNames)))
 		return
 	}
 
@@ -29,7 +32,7 @@ func (j *judge) expectTarget(t target) {
 	}
 
 	if j.IsLarge() && j.hasStaleReason(t) {
-		t.because(reason.Other, "its agent notices within a minute that the rollout continues")
+		t.because(reason.New(reason.Other, "its agent notices within a minute that the rollout continues"))
 	} else if j.isUnforeseen(t) {
 		j.doubtEnd(t.Name)
 	}
@@ -130,7 +133,7 @@ func (j *judge) asksAt(t target) time.Time {
 	if opens := j.openings.Get(t.Identity()); opens.After(at) {
 		at = opens
 		if t.Why == "" {
-			t.because(reason.Window, "closed, on the machine or for the group")
+			t.because(reason.New(reason.Window, "closed, on the machine or for the group"))
 		}
 	}
 
@@ -161,9 +164,7 @@ func (j *judge) simulate() (never []slots.Turn) {
 	}
 	for _, t := range never {
 		if len(t.Verdict) > 0 {
-			m := j.pending.Get(t.Request.Identity())
-			m.Reasons = reason.List{t.Verdict[0].Reason()}
-			m.Why = m.Reasons.String()
+			j.pending.Get(t.Request.Identity()).because(t.Verdict[0].Reason())
 		}
 	}
 	return never
@@ -173,5 +174,50 @@ func (j *judge) simulate() (never []slots.Turn) {
 func (j *judge) expectEnd(end time.Time) {
 	if j.Usual > 0 {
 		j.ExpectedEnd = later(j.ExpectedEnd, end.UTC())
+	}
+}
+
+// firstOpenings returns the first moment from a time on at which both a machine's own schedule and that of its group are
+// open. That is never if there is none. Machines that do not tell their schedule are left out.
+//
+// An agent reports its window as closed only once it wants a reboot. So to foresee a rollout that has not begun, the windows are
+// computed from the schedule that each agent publishes.
+func firstOpenings(g *slots.GroupView, from, never time.Time) machine.Index[time.Time] {
+	if g == nil {
+		return nil
+	}
+	openings, bySchedule := machine.Index[time.Time]{}, map[string]time.Time{} // thousands of machines have few schedules
+	for _, a := range g.Agents {
+		if a.Rollouts == nil || a.Rollouts.Schedule == nil {
+			continue
+		}
+		text := fmt.Sprint(*a.Rollouts.Schedule, a.Rollouts.UTCOffsetSeconds)
+		if _, isKnown := bySchedule[text]; !isKnown {
+			bySchedule[text] = firstOpening(&g.Schedule, a.Rollouts, from, never)
+		}
+		openings.Set(a.Identity(), bySchedule[text])
+	}
+	return openings
+}
+
+// firstOpening leaves out the jitter. It returns from for schedules that cannot be read here: the agent decides anyway.
+func firstOpening(group *slots.Schedule, agent *slots.Consent, from, never time.Time) time.Time {
+	config := *agent.Schedule
+	config.Jitter = 0
+	own, err := window.New(config, "", time.FixedZone("", agent.UTCOffsetSeconds))
+	if err != nil {
+		return from
+	}
+	both, err := group.For("", own, from)
+	if err != nil {
+		return from
+	}
+	switch verdict := both.At(from, time.Time{}); {
+	case verdict.Open:
+		return from
+	case verdict.Next.IsZero():
+		return never
+	default:
+		return verdict.Next
 	}
 }

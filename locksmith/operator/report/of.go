@@ -62,12 +62,7 @@ func briefOf(r *rollout.Rollout, now time.Time) Brief {
 	return b
 }
 
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
+func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
 
 // machinesOf returns the machines as their agents have reported them, in the order of the view.
 func machinesOf(v *rollout.View) []Machine {
@@ -95,7 +90,7 @@ func machinesOf(v *rollout.View) []Machine {
 		}
 		if t.Skipped != nil && m.State != rollout.Done {
 			m.State = Skipped
-			m.because(reason.Skipped, Decided("skipped", t.Skipped))
+			m.because(reason.New(reason.Skipped, Decided("skipped", t.Skipped)))
 			m.Steps = append(m.Steps, Step{Skipped, t.Skipped.At})
 		}
 	}
@@ -142,7 +137,7 @@ func (r *Report) end() {
 		}
 		if m.Attempt > 1 && m.hasNotBegun() {
 			m.State = rollout.Failed
-			m.because(reason.RolloutEnded, "its last attempt has failed, and the rollout ended before the retry")
+			m.because(reason.New(reason.RolloutEnded, "its last attempt has failed, and the rollout ended before the retry"))
 		}
 		if m.State == rollout.Failed {
 			r.Problems = append(r.Problems, *failure(m))

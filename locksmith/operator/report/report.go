@@ -137,8 +137,8 @@ func (m *Machine) Identity() machine.Identity {
 }
 
 // because sets Why and Reasons.
-func (m *Machine) because(code reason.Code, detail string) {
-	m.Reasons = reason.List{reason.New(code, detail)}
+func (m *Machine) because(why reason.Reason) {
+	m.Reasons = reason.List{why}
 	m.Why = m.Reasons.String()
 }
 

@@ -40,8 +40,10 @@ func (j *judge) diagnoseTarget(t target) *Problem {
 
 	p := newProblem(RolloutStuck, KindStuck, t.Identity())
 	switch hold := t.seen.Hold; {
-	case t.IsActive():
-		return j.diagnoseStep(t)
+	case t.IsActive() && len(t.Steps) == 0:
+		return nil
+	case t.IsActive(): // a step may take too long even after its slot has been released
+		return j.overdue(t, string(t.State), t.Steps[len(t.Steps)-1].At)
 	case own != nil && own.Kind == KindMissing:
 		return own
 	case t.State == rollout.Refused:
@@ -98,8 +100,8 @@ func (j *judge) diagnoseKeptSlot(t target) *Problem {
 	}
 
 	// The slot tells of the last update. Only the agent knows why it does not begin this one.
-	p := newProblem(RolloutStuck, KindStuck, t.Identity())
-	p.Advice, p.Root = own.Advice, own.Root
+	p := newProblem(RolloutStuck, KindStuck, t.Identity(), own.Advice...)
+	p.Root = own.Root
 	p.Because(reason.Overdue, "its next update cannot begin", t.seen.Reasons...)
 	return p
 }
@@ -134,14 +136,6 @@ func (j *judge) isRetrying(m *Machine) bool {
 	isNewAttempt := m.Attempt > 1 || j.Update
 	isRecent := m.noticed.IsZero() || j.Now.Sub(m.noticed) <= j.stuckAfter
 	return isNewAttempt && isRecent
-}
-
-// diagnoseStep finds a step that takes too long, also of a machine whose slot has been released.
-func (j *judge) diagnoseStep(t target) *Problem {
-	if len(t.Steps) == 0 {
-		return nil
-	}
-	return j.overdue(t, string(t.State), t.Steps[len(t.Steps)-1].At)
 }
 
 // overdue returns a problem if a target has been in a state for too long, and otherwise nil.
@@ -191,18 +185,17 @@ func (j *judge) diagnoseWait(t target) *Problem {
 	isRecentRetry := !j.Now.After(t.progress.Waiting.Add(j.stuckAfter))
 	neverAnswered := t.progress.Waiting.IsZero() && t.Attempt == 1
 
-	var p *Problem
+	p := newProblem(RolloutStuck, KindStuck, t.Identity())
 	switch {
 	case t.seen.Standing == plan.Silent && !j.monitored: // nobody is left to confirm that it is missing
-		p = newProblem(MachineMissing, KindMissing, t.Identity())
+		p.classify(MachineMissing, KindMissing)
 		p.Because(reason.NoAgent, "its agent does not respond, nor does any other")
 	case hasFailed && isRecovering(t.seen), hasFailed && isRecentRetry:
 		return nil
 	case hasFailed && j.Unit == "":
-		p = newProblem(MachineUnhealthy, KindStuck, t.Identity())
+		p.classify(MachineUnhealthy, KindStuck)
 		p.Because(reason.Unhealthy, "it is not healthy since an earlier reboot", t.seen.Reasons...)
 	case t.seen.Standing == plan.Settled && neverAnswered:
-		p = newProblem(RolloutStuck, KindStuck, t.Identity())
 		p.Because(reason.Overdue, "its agent does not report on the rollout: see its log", t.seen.Reasons...)
 	default:
 		return nil
