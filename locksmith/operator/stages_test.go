@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -41,6 +42,19 @@ func TestHoldWarnsOnlyIfLaterStagesWouldWait(t *testing.T) {
 		got := strings.Join(holdWarnings(fleet, "web", &slots.MachineHold{ID: id, Since: time.Now()}), "\n")
 		if strings.Contains(got, "later stages wait for "+id) != warns {
 			t.Errorf("for %s, the warnings are %q", id, got)
+		}
+	}
+}
+
+// A skip warns of a machine that is down for its reboot.
+func TestLaterStagesAwaitAHolder(t *testing.T) {
+	for stage, isAwaited := range map[int]bool{0: true, 1: false} {
+		fleet, now := canaryAndCrowd(slots.Status{State: slots.AgentIdle}), time.Now()
+		holder := slots.Record{Request: slots.Request{ID: "down", Group: "web", Stage: stage}, Phase: slots.Rebooting}
+		fleet.Groups["web"].Holders = []slots.Record{holder}
+
+		if got := plan.Of(fleet, "web", now).AwaitedByLaterStages(fleet.Facts("web"), now).Get(holder.Identity()); got != isAwaited {
+			t.Errorf("a holder of stage %d is awaited: %v", stage, got)
 		}
 	}
 }
