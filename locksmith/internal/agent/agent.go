@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -66,7 +67,7 @@ type Agent struct {
 	journal     journal.Journal
 	requests    trigger.Requests
 	participant participant.Participant
-	updater     *updater.Updater
+	updater     updater.Updater
 	bootCheck   bootcheck.Daemons
 	pipeline    pipeline.Pipeline
 	notice      shutdown.Notice
@@ -84,11 +85,10 @@ type Agent struct {
 	over      bool        // Run ends
 
 	// The data of states. The transition into a state sets its data.
-	isAsleep  bool          // Queued: the machine need not ask for a slot in this step
-	attempt   attempt       // from Holding to the reboot
-	uncertain reason.Reason // Asked: the answer of logind
-	aborted   aborted       // GivingUp, and the BackingOff that follows
-	arrival   arrival       // Verifying and Failed
+	isAsleep bool    // Queued: the machine need not ask for a slot in this step
+	attempt  attempt // from Holding to the reboot
+	aborted  aborted // GivingUp, and the BackingOff that follows
+	arrival  arrival // Verifying and Failed
 
 	// What the last comparison of the machine with the store has found: see compare.go.
 	compared  time.Time
@@ -99,6 +99,7 @@ type Agent struct {
 // New returns an agent in state Starting.
 func New(c Config) *Agent {
 	a := &Agent{Config: c}
+	a.Calls = cmp.Or(c.Calls, manual.NewInbox())
 	a.OnAnswer = c.Metrics.lastContact.SetToCurrentTime
 	s, j := &a.Setup, &a.journal
 	a.journal = journal.Journal{Setup: s}
@@ -107,7 +108,7 @@ func New(c Config) *Agent {
 	a.canary = canary.Watch{Setup: s, Journal: j}
 	a.bootCheck = bootcheck.Daemons{Setup: s, Journal: j, Slot: a.slot}
 	a.participant = participant.Participant{Setup: s, Journal: j, Units: c.Units, Wake: make(chan struct{}, 1)}
-	a.updater = updater.New(s, j, &a.participant, &a.canary)
+	a.updater = updater.Updater{Setup: s, Journal: j, Participant: &a.participant, Canary: &a.canary}
 	a.presence = presence.Presence{Setup: s, ChecksGroupName: c.ChecksGroupName}
 	a.presence.Join(a.foreignInQueue)
 	return a
@@ -209,8 +210,11 @@ func (a *Agent) lookAfterMachine(ctx context.Context, now time.Time) (moved bool
 	}
 
 	// Follow up on the last update, and finish the next one if it has nothing to install.
-	if a.updater.IsUnverified() {
-		return true, a.verifyUnlockedUpdate(ctx, now)
+	if a.updater.IsUnverified() { // somebody has released its slot while no agent ran
+		if a.state == Queued {
+			a.Warn("cannot leave the queue", a.presence.LeaveQueue(ctx))
+		}
+		return true, a.verifyReturn(ctx, now, nil, "its last update has not proved itself")
 	}
 	if err := a.updater.ReviewSoak(ctx, now); err != nil {
 		return false, err

@@ -23,14 +23,11 @@ func (a *Agent) runLastCheck(ctx context.Context, now time.Time) (time.Duration,
 
 	// Do now whatever may take time, so that nothing slow comes between the brakes and the action.
 	next := ClearedToReboot
-	switch {
-	case a.state == Updating:
+	if a.state == Updating {
 		a.updater.AfterDrain(ctx)
 		next = ClearedToUpdate
-	case a.isManual():
-		a.requests.RecordManualReboot()
-	default:
-		a.requests.RecordReboot()
+	} else {
+		a.requests.RecordReboot(a.isManual())
 	}
 	a.silence(ctx)
 	a.transition(next, now)

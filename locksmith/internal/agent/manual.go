@@ -9,7 +9,6 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/agent/manual"
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
-	"github.com/coordd/coordd/locksmith/internal/host/bus"
 	"github.com/coordd/coordd/locksmith/internal/pipeline"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/rules"
@@ -162,14 +161,6 @@ func (a *Agent) useManualRules(p *pipeline.Pipeline) {
 	}
 }
 
-// operator returns the person whose logins do not delay this attempt.
-func (a *Agent) operator() bus.Person {
-	if !a.isManual() {
-		return bus.Person{}
-	}
-	return a.attempt.manual.Operator
-}
-
 // whyWithdrawn returns why nobody waits for this manual reboot anymore, or nothing.
 func (a *Agent) whyWithdrawn(now time.Time) reason.List {
 	if !a.isManual() {
@@ -196,7 +187,7 @@ func (a *Agent) reportToCommand() {
 	case Gone:
 		call.End(manual.GoingDown)
 	case Asked:
-		call.End(manual.Uncertain, a.uncertain)
+		call.End(manual.Uncertain, a.why...)
 	default:
 		call.Report(a.State().String(), a.reasons())
 	}

@@ -77,7 +77,11 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 		if stopped, err := a.applyBrakes(ctx, clock); stopped {
 			return false, 0, err
 		}
-		why, idle = a.notice.WarnUsers(ctx, a.requests.Wanted, a.operator(), clock()) // their time begins after the checks above
+		var operator bus.Person // whose logins do not delay the attempt
+		if a.isManual() {
+			operator = a.attempt.manual.Operator
+		}
+		why, idle = a.notice.WarnUsers(ctx, a.requests.Wanted, operator, clock()) // their time begins after the checks above
 		next, err = Blocked, ctx.Err()
 	}
 
@@ -281,8 +285,7 @@ func (a *Agent) ask(ctx context.Context, now time.Time) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, bus.ErrUncertain):
-		a.uncertain = reason.Of(err, reason.ActionFailed)
-		a.transition(Asked, now, a.uncertain)
+		a.transition(Asked, now, reason.Of(err, reason.ActionFailed))
 	default:
 		a.abortRefused(now, err)
 	}
@@ -310,8 +313,8 @@ func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error
 		a.over = true
 	case a.state == ShuttingDown:
 		a.abortRefused(now, bus.ErrCancelled)
-	default:
-		a.abortRefused(now, a.uncertain)
+	default: // the reason of Asked is the answer of logind
+		a.abortRefused(now, a.why[0])
 	}
 	return 0, nil
 }

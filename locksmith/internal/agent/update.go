@@ -70,7 +70,7 @@ func (a *Agent) followUpdate(ctx context.Context, now time.Time) (time.Duration,
 
 // awaitUpdate checks no brake, and has no timeout: a package manager must not be interrupted. The machine stays drained meanwhile.
 func (a *Agent) awaitUpdate(ctx context.Context, now time.Time) (time.Duration, error) {
-	a.waits(a.updater.WhyRunning())
+	a.waits(reason.Reason{Code: reason.Updating, Subject: a.journal.Update.Unit})
 	a.current().HandOver(ctx) // the update may restart the agent or a candidate
 	err := a.unlessRestored(ctx, a.record(ctx, slots.Updating, ""), now)
 	if errors.Is(err, slots.ErrNotHeld) {
@@ -102,7 +102,7 @@ func (a *Agent) rebootOrVerify(ctx context.Context, now time.Time) error {
 		a.updater.Fail("cannot find out whether it needs a reboot: "+err.Error(), now)
 		return nil
 	}
-	if a.requests.IsOwn && a.updater.RequestReboot() { // the next step has the rollout among the requests
+	if a.requests.IsOwn && a.participant.RequestRebootAfterUpdate() { // the next step has the rollout among the requests
 		return nil
 	}
 	needsReboot := a.requests.Wanted != "" && !a.requests.IsSpent()
@@ -150,14 +150,6 @@ func (a *Agent) takeOverServices(ctx context.Context, now time.Time) (isDone boo
 		return false, 0, nil
 	}
 	return true, 0, nil
-}
-
-// verifyUnlockedUpdate verifies an update whose slot somebody has released while no agent ran.
-func (a *Agent) verifyUnlockedUpdate(ctx context.Context, now time.Time) error {
-	if a.state == Queued {
-		a.Warn("cannot leave the queue", a.presence.LeaveQueue(ctx))
-	}
-	return a.verifyReturn(ctx, now, nil, "its last update has not proved itself")
 }
 
 // resumeUpdate continues an update after a restart of the agent. slot is nil if the machine has no slot.

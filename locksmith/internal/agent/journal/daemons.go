@@ -15,12 +15,6 @@ const (
 	trialFile   = "trial"
 )
 
-// Lists of services that earlier releases have written.
-const (
-	earlierWatched PackageList = "watched" // those that the last update has restarted or broken
-	earlierBroken  PackageList = "broken"  // those that were failing at the last check
-)
-
 // DaemonHost returns the machine as package daemons needs it to list and judge its daemons.
 func (j *Journal) DaemonHost() daemons.Machine {
 	return daemons.Machine{
@@ -69,12 +63,4 @@ func (j *Journal) TrialDaemons() (list daemons.List) {
 	_, err := j.StateDir.ReadJSON(trialFile, &list)
 	j.Warn("cannot read the list of services", err)
 	return list
-}
-
-// EarlierServices returns the services that an agent of an earlier release has found broken, or has watched in an unverified update.
-func (j *Journal) EarlierServices(isUnverified bool) []string {
-	if isUnverified {
-		return j.Packages(earlierWatched)
-	}
-	return j.Packages(earlierBroken)
 }

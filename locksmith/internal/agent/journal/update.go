@@ -24,6 +24,10 @@ const (
 	Ran          PackageList = "ran"          // the enabled daemons that have run in the last update, or an earlier one
 	RanFirst     PackageList = "ran-first"    // those of them that only an installation has started
 	Suspect      PackageList = "suspect"      // the elected services that have failed on this canary, until one passes a soak here
+
+	// Only earlier releases write these.
+	Watched PackageList = "watched" // the services that the last update has restarted or broken
+	Broken  PackageList = "broken"  // the services that were failing at the last check
 )
 
 // Update is the record of one update. The zero value is no update.
@@ -145,12 +149,6 @@ func (j *Journal) FinishEmptyUpdate(unit string, isIncomplete bool, now time.Tim
 	j.LastUpdate = Update{Unit: unit, BootID: j.BootID, UndrainsFirst: j.LastUpdate.UndrainsFirst, IsIncomplete: isIncomplete}
 	j.Updated = now.UTC()
 	j.noteUpToDate()
-	j.Save()
-}
-
-// AddTakenOver saves that the canary has dealt with an elected service after its last update.
-func (j *Journal) AddTakenOver(service string) {
-	j.TakenOver = append(j.TakenOver, service)
 	j.Save()
 }
 

@@ -55,7 +55,7 @@ type Progress struct {
 	HasSlot bool        `json:"has_slot,omitempty"` // the agent has taken the slot over, so the command must leave it alone
 }
 
-// Inbox has the last call. The agent and the control socket may use it concurrently. A nil Inbox never has a call.
+// Inbox has the last call. The agent and the control socket may use it concurrently.
 type Inbox struct {
 	wake chan struct{}
 
@@ -67,12 +67,7 @@ type Inbox struct {
 func NewInbox() *Inbox { return &Inbox{wake: make(chan struct{}, 1)} }
 
 // Wake gets a value when a call begins or is withdrawn.
-func (in *Inbox) Wake() <-chan struct{} {
-	if in == nil {
-		return nil
-	}
-	return in.wake
-}
+func (in *Inbox) Wake() <-chan struct{} { return in.wake }
 
 // Submit begins a call. While another one has not ended, the new one is [Busy] at once.
 func (in *Inbox) Submit(r Request) *Call {
@@ -92,10 +87,6 @@ func (in *Inbox) Submit(r Request) *Call {
 
 // Pending returns the call that waits for the agent, or nil.
 func (in *Inbox) Pending() *Call {
-	if in == nil {
-		return nil
-	}
-
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.last == nil || in.last.Progress().Stage != Pending {

@@ -11,8 +11,8 @@
 //   - A job is a restart of a unit. It runs in a goroutine of its own, and has its own slot: see job.go.
 //   - A machine is on trial from the end of its update to the end of the rollout: see trial.go. If it breaks in that
 //     time, it relapses, and holds the rollout back: see relapse.go.
-//   - A machine is ahead if it would install a newer version than its canaries have run: see ahead.go. The canaries then
-//     search for that version, and repeat their update: see repeat.go.
+//   - A machine is ahead if it would install a newer version than its canaries have run. The canaries then
+//     search for that version, and repeat their update: see ahead.go.
 //
 // Each step of the agent calls [Participant.Refresh] and [Participant.Step] before it acts, and [Participant.Track] and
 // [Participant.Report] afterwards. Only the agent's goroutine may use a Participant.

@@ -98,14 +98,6 @@ func (p *Participant) Consent(now time.Time) *slots.Consent {
 	return c
 }
 
-// refreshUpdateWarnings asks the machine once a minute, so that a warning ends soon after its cause.
-func (p *Participant) refreshUpdateWarnings(ctx context.Context, now time.Time) {
-	if unit := p.Settings.Rollouts.Update; unit != "" && now.Sub(p.updateWarningsAt).Abs() >= time.Minute {
-		p.updateWarnings = p.Machine.UpdateWarnings(ctx, unit)
-		p.updateWarningsAt = now
-	}
-}
-
 // HasOpenTasks reports whether a rollout still expects something of the machine.
 func (p *Participant) HasOpenTasks() bool {
 	return slices.ContainsFunc(p.Tasks, func(t *task) bool { return !t.isOver() })
@@ -129,9 +121,14 @@ type News struct {
 // reads again before it acts.
 func (p *Participant) Refresh(ctx context.Context, now time.Time) (news News) {
 	p.news.IsRetried = false // a retry that the brakes have seen must not shorten the back-off from a later failure
-	p.refreshUpdateWarnings(ctx, now)
-	p.checkStages(ctx, now)
 
+	// Ask the machine for its warnings once a minute, so that each ends soon after its cause.
+	if unit := p.Settings.Rollouts.Update; unit != "" && now.Sub(p.updateWarningsAt).Abs() >= time.Minute {
+		p.updateWarnings = p.Machine.UpdateWarnings(ctx, unit)
+		p.updateWarningsAt = now
+	}
+
+	p.checkStages(ctx, now)
 	isStale := p.isStale.Load()
 	if isStale {
 		p.doubtEndOfTrial(now)

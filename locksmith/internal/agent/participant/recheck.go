@@ -85,14 +85,11 @@ func (p *Participant) Recheck(ctx context.Context, now time.Time) {
 }
 
 // remaining returns the entries that have a slot of their own to release.
-func (all rechecks) remaining() (left rechecks) {
-	for _, r := range all {
+func (all rechecks) remaining() rechecks {
+	return slices.DeleteFunc(slices.Clone(all), func(r *restart.Recheck) bool {
 		covers := func(other *restart.Recheck) bool { return other.Covers(r.Slot) }
-		if r.Slot != nil && !slices.ContainsFunc(all, covers) {
-			left = append(left, r)
-		}
-	}
-	return left
+		return r.Slot == nil || slices.ContainsFunc(all, covers)
+	})
 }
 
 // finishRepaired completes the task of a rollout whose restart had failed, unless an operator has retried it since.

@@ -125,7 +125,15 @@ func (p *Participant) beginJob(ctx context.Context, t *task, now time.Time) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	job := &restartJob{Units: p.Units, task: t, cancel: cancel, wakeUp: p.wakeUp, asks: make(chan question, 1), done: make(chan error, 1)}
-	c := p.restartConfig(job)
+
+	checks := p.Settings.Health
+	c := restart.Config{
+		Request: *p.restartRequest(t), Boots: slices.Clone(p.Journal.Boots), OnlyIfRunning: true,
+		Wait: rollout.MaxLifetime, StableFor: checks.StableFor, Deadline: cmp.Or(checks.Deadline, rollout.MaxLifetime) + checks.StableFor,
+		Admission: admission.Controller{Candidates: p.Candidates},
+		Health:    p.Machine.Health, Report: func(string) {}, OnWait: job.onWait, Proceed: job.proceed,
+		Rollout: t.Rollout.ID, FailingFor: checks.StableFor, GapEnd: p.Group.Continuity().GapEnd(),
+	}
 
 	// The task says on the disk that it has begun before the job can take a slot.
 	p.job, job.isCleanUp, t.Began = job, t.Began, true
@@ -138,17 +146,6 @@ func (p *Participant) beginJob(ctx context.Context, t *task, now time.Time) {
 		}
 		job.done <- err
 	})
-}
-
-func (p *Participant) restartConfig(job *restartJob) restart.Config {
-	checks := p.Settings.Health
-	return restart.Config{
-		Request: *p.restartRequest(job.task), Boots: slices.Clone(p.Journal.Boots), OnlyIfRunning: true,
-		Wait: rollout.MaxLifetime, StableFor: checks.StableFor, Deadline: cmp.Or(checks.Deadline, rollout.MaxLifetime) + checks.StableFor,
-		Admission: admission.Controller{Candidates: p.Candidates},
-		Health:    p.Machine.Health, Report: func(string) {}, OnWait: job.onWait, Proceed: job.proceed,
-		Rollout: job.task.Rollout.ID, FailingFor: checks.StableFor, GapEnd: p.Group.Continuity().GapEnd(),
-	}
 }
 
 // stepJob answers the job. It cancels a queued job if a rule now forbids the restart.

@@ -25,7 +25,7 @@ type task struct {
 	Ended              string           `json:"ended,omitempty"`        // why the rollout is over; a restored store may not know
 	NewPackages        []string         `json:"new_packages,omitempty"` // of an update, until they are compared with those of earlier stages
 	Relapse            relapse          `json:"relapse,omitzero"`
-	Searches           int              `json:"searches,omitempty"`     // how often it has recorded again: see ahead.go and repeat.go
+	Searches           int              `json:"searches,omitempty"`     // how often it has recorded again: see ahead.go
 	RepeatedFor        []string         `json:"repeated_for,omitempty"` // the wanted versions for which it has updated again
 
 	isCurrent bool      // the last read has found the assignment, or did not need to

@@ -124,14 +124,10 @@ func exactKernel(known, later string) string {
 	return later
 }
 
-// RecordReboot saves the requests that the coming reboot completes. A reboot for a rollout does not count among those in a row.
-func (q *Requests) RecordReboot() {
-	q.Journal.RecordReboot(journal.LastReboot{BootID: q.BootID, Reason: q.Wanted, Requests: q.reasons}, !q.IsForRollout)
-}
-
-// RecordManualReboot is [Requests.RecordReboot] for a reboot that an operator has asked for. That is no sign of a loop.
-func (q *Requests) RecordManualReboot() {
-	q.Journal.RecordReboot(journal.LastReboot{BootID: q.BootID, Reason: q.Wanted, Requests: q.reasons}, false)
+// RecordReboot saves the requests that the coming reboot completes. A reboot that an operator has asked for, with a command or
+// a rollout, is no sign of a loop, and does not count among those in a row.
+func (q *Requests) RecordReboot(isManual bool) {
+	q.Journal.RecordReboot(journal.LastReboot{BootID: q.BootID, Reason: q.Wanted, Requests: q.reasons}, !isManual && !q.IsForRollout)
 }
 
 // Load reads which requests the last reboot has completed.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/update/daemons"
 )
 
@@ -13,17 +14,21 @@ import (
 
 // adoptDaemons makes the list of daemons if it is missing although the machine may have begun an update.
 func (u *Updater) adoptDaemons(ctx context.Context, now time.Time) {
-	if u.Settings.Rollouts.Update == "" || u.journal.HasDaemons() {
+	if u.Settings.Rollouts.Update == "" || u.Journal.HasDaemons() {
 		return
 	}
 
 	// A drain counts too, because it may be the beginning of the first update.
-	hasUpdated := u.IsUnverified() || !u.journal.Updated.IsZero()
-	if !hasUpdated && !u.journal.IsDrained() {
+	hasUpdated := u.IsUnverified() || !u.Journal.Updated.IsZero()
+	if !hasUpdated && !u.Journal.IsDrained() {
 		return
 	}
 
-	earlier := u.addEarlier(nil, u.journal.EarlierServices(u.IsUnverified()))
+	names := journal.Broken
+	if u.IsUnverified() {
+		names = journal.Watched
+	}
+	earlier := u.addEarlier(nil, u.Journal.Packages(names))
 	list, err := u.daemons().Record(ctx, earlier, now)
 	if err != nil {
 		u.Warn("cannot record the services that the last update must not break", err)

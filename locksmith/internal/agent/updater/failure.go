@@ -19,7 +19,7 @@ import (
 // Only a retry or an unlock ends it.
 
 // Fail records that the installed update has failed.
-func (u *Updater) Fail(failure string, now time.Time) { u.saveFailure(u.journal.Update, failure, now) }
+func (u *Updater) Fail(failure string, now time.Time) { u.saveFailure(u.Journal.Update, failure, now) }
 
 // saveFailure saves a record as failed. The packages of a failed update are no longer checked for a rollback.
 func (u *Updater) saveFailure(record journal.Update, failure string, now time.Time) {
@@ -27,11 +27,11 @@ func (u *Updater) saveFailure(record journal.Update, failure string, now time.Ti
 	record.NeedsRepair = true
 	record.HasFailed = true
 	u.save(record, now)
-	u.journal.SetPackages(journal.ByUpdate, nil)
+	u.Journal.SetPackages(journal.ByUpdate, nil)
 }
 
 // WhyFailed returns the failure of the update, or nothing.
-func (u *Updater) WhyFailed() reason.List { return u.whyFailed(&u.journal.Update) }
+func (u *Updater) WhyFailed() reason.List { return u.whyFailed(&u.Journal.Update) }
 
 func (u *Updater) whyFailed(record *journal.Update) reason.List {
 	if record.Phase() != journal.UpdateFailed {
@@ -40,7 +40,7 @@ func (u *Updater) whyFailed(record *journal.Update) reason.List {
 
 	// Operators expect a failed machine to be drained, so tell them if it is not.
 	why := record.WhyFailed()
-	if record.UndrainsFirst && !u.journal.IsDrained() {
+	if record.UndrainsFirst && !u.Journal.IsDrained() {
 		why = append(why, reason.New(reason.Other, "the machine is not drained, because its checks need its after hooks"))
 	}
 	return why
@@ -49,7 +49,7 @@ func (u *Updater) whyFailed(record *journal.Update) reason.List {
 // WhyNoReboot returns the failure of the update, unless a retry is requested. A machine whose update has failed must not reboot
 // for its own triggers, even if a retry ends before its unit has started: its new kernel may be half installed.
 func (u *Updater) WhyNoReboot() reason.List {
-	if u.participant.RequestsUpdate() {
+	if u.Participant.RequestsUpdate() {
 		return nil
 	}
 	return u.WhyFailed()
@@ -57,26 +57,26 @@ func (u *Updater) WhyNoReboot() reason.List {
 
 // AcceptFailure lets the health checks put the machine back into service. The rollout still shows the failure.
 func (u *Updater) AcceptFailure() {
-	record := u.journal.Update
+	record := u.Journal.Update
 	record.Failure = ""
 	record.Cause = ""
-	u.journal.SetUpdate(record)
+	u.Journal.SetUpdate(record)
 }
 
 // IsRetryDue reports whether a rollout asks for another update before the last update is verified.
 func (u *Updater) IsRetryDue(now time.Time) bool {
-	return u.IsUnverified() && u.participant.NextUpdate(now).IsDue
+	return u.IsUnverified() && u.Participant.NextUpdate(now).IsDue
 }
 
 // IsRepair reports whether the next update is for a machine that an earlier update has taken out of service.
 func (u *Updater) IsRepair() bool {
-	if u.journal.Update.NeedsRepair {
+	if u.Journal.Update.NeedsRepair {
 		return true
 	}
 
 	// A machine that has relapsed may still serve. It is out of service only if its checks say so.
-	isRetryAfterRelapse := u.participant.RequestsUpdate() && u.participant.HasRelapsed()
-	return isRetryAfterRelapse && u.canary.Verdict() != health.MayServe
+	isRetryAfterRelapse := u.Participant.RequestsUpdate() && u.Participant.HasRelapsed()
+	return isRetryAfterRelapse && u.Canary.Verdict() != health.MayServe
 }
 
 // QueueAgain is for a failed update whose retry must wait, because too many machines are down. It accepts the failure, so that the
@@ -89,12 +89,12 @@ func (u *Updater) QueueAgain(now time.Time) reason.List {
 		return nil
 	}
 
-	if u.journal.IsDrained() && len(u.Settings.HooksOf("before")) > 0 {
+	if u.Journal.IsDrained() && len(u.Settings.HooksOf("before")) > 0 {
 		const advice = "its checks show no lasting outage, so it may be serving; repair the other machine, or unlock this one to undrain it"
 		return reason.List{reason.New(reason.Other, advice)}
 	}
 
-	u.participant.HoldBack(now)
+	u.Participant.HoldBack(now)
 	u.AcceptFailure()
 	return nil
 }
@@ -113,7 +113,7 @@ func (u *Updater) FailIfRolledBack(ctx context.Context, now time.Time) {
 // findRollback returns a failure that names the packages of the last update which are older now, or gone. It returns "" if
 // there are no such packages, or if the packages cannot be listed.
 func (u *Updater) findRollback(ctx context.Context) string {
-	installed := u.journal.Packages(journal.ByUpdate)
+	installed := u.Journal.Packages(journal.ByUpdate)
 	if len(installed) == 0 {
 		return ""
 	}
@@ -131,36 +131,36 @@ const rollbackPoll = 15 * time.Second
 
 // ReviewSoak tells the rollouts when an updated machine relapses, and when it recovers.
 func (u *Updater) ReviewSoak(ctx context.Context, now time.Time) error {
-	isHealthy := !u.journal.IsUnhealthy()
+	isHealthy := !u.Journal.IsUnhealthy()
 
 	// A machine that is healthy again has recovered only if it still has the new packages.
-	if u.participant.MayRecover() && isHealthy {
+	if u.Participant.MayRecover() && isHealthy {
 		if rollback := u.findRollback(ctx); rollback != "" {
-			return u.participant.Relapse(ctx, participant.Cause{Rollback: rollback}, now)
+			return u.Participant.Relapse(ctx, participant.Cause{Rollback: rollback}, now)
 		}
 		if ctx.Err() == nil { // otherwise the packages were not listed
-			u.participant.Recover(now)
+			u.Participant.Recover(now)
 			u.hasRecoveredOnce = true
 		}
 		return nil
 	}
 
 	// Only a machine that has finished an update, and has begun its soak, can relapse.
-	soakingSince := u.participant.SoakingSince(now)
-	if soakingSince.IsZero() || u.journal.LastUpdate.Phase() == journal.NoUpdate {
+	soakingSince := u.Participant.SoakingSince(now)
+	if soakingSince.IsZero() || u.Journal.LastUpdate.Phase() == journal.NoUpdate {
 		return nil
 	}
 	if !isHealthy {
-		defer func() { u.canary.ForgetUnlessNeeded(u.IsOnTrial(now)) }() // the rollout may turn out to be over
-		return u.participant.Relapse(ctx, participant.Cause{IsAfterSoak: !u.mustRunDaemons(now)}, now)
+		defer func() { u.Canary.ForgetUnlessNeeded(u.IsOnTrial(now)) }() // the rollout may turn out to be over
+		return u.Participant.Relapse(ctx, participant.Cause{IsAfterSoak: !u.mustRunDaemons(now)}, now)
 	}
 
 	// A soak proves nothing if the packages are rolled back during it.
-	isSoaking := now.Sub(soakingSince) < u.canary.Soak
+	isSoaking := now.Sub(soakingSince) < u.Canary.Soak
 	if isSoaking && now.Sub(u.packagesListed).Abs() >= rollbackPoll {
 		u.packagesListed = now
 		if rollback := u.findRollback(ctx); rollback != "" {
-			return u.participant.Relapse(ctx, participant.Cause{Rollback: rollback}, now)
+			return u.Participant.Relapse(ctx, participant.Cause{Rollback: rollback}, now)
 		}
 	}
 	return nil

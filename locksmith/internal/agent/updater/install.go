@@ -20,7 +20,7 @@ import (
 // ResetUnit readies the unit of a requested update, or returns why the unit could not start. It precedes the drain, so that a
 // machine with a broken unit stays in service.
 func (u *Updater) ResetUnit(ctx context.Context) reason.List {
-	if !u.participant.RequestsUpdate() {
+	if !u.Participant.RequestsUpdate() {
 		return nil
 	}
 	unit := u.Settings.Rollouts.Update
@@ -54,8 +54,8 @@ func (u *Updater) BeforeDrain(ctx context.Context) {
 	u.survey = survey{}
 
 	// After an interrupted drain, the checks no longer show how the machine was in service.
-	isDrainResumed := u.journal.IsDrained() && !u.IsUnverified()
-	if u.participant.RequestsUpdate() && !isDrainResumed {
+	isDrainResumed := u.Journal.IsDrained() && !u.IsUnverified()
+	if u.Participant.RequestsUpdate() && !isDrainResumed {
 		u.survey.beforeDrain = u.runChecks(ctx)
 	}
 }
@@ -70,7 +70,7 @@ func (u *Updater) AfterDrain(ctx context.Context) {
 // noteBaseline notes the installed packages, with which those after the update are compared. A retry keeps the baseline of the first
 // attempt, so that its report has the packages of both.
 func (u *Updater) noteBaseline(ctx context.Context) {
-	if !u.IsUnverified() && !u.participant.HasRelapsed() {
+	if !u.IsUnverified() && !u.Participant.HasRelapsed() {
 		u.notePackages(ctx)
 	}
 }
@@ -78,7 +78,7 @@ func (u *Updater) noteBaseline(ctx context.Context) {
 func (u *Updater) notePackages(ctx context.Context) {
 	before, err := u.Machine.Packages(ctx)
 	u.Warn("the report will not say which packages the update installs", err)
-	u.journal.SetPackages(journal.BeforeUpdate, before)
+	u.Journal.SetPackages(journal.BeforeUpdate, before)
 }
 
 // drainBreaksChecks reports whether the drain itself makes the health checks fail.
@@ -92,7 +92,7 @@ func (u *Updater) drainBreaksChecks() bool {
 	case isRetry: // the failed update is the likelier cause, unless the checks passed just before
 		return u.survey.beforeDrain == checksPassed
 	case u.survey.beforeDrain == checksFailed: // the survey cannot tell, so go by the previous update
-		return u.journal.LastUpdate.UndrainsFirst
+		return u.Journal.LastUpdate.UndrainsFirst
 	default:
 		return true
 	}
@@ -103,7 +103,7 @@ func (u *Updater) drainBreaksChecks() bool {
 func (u *Updater) Start(ctx context.Context, unit string, now time.Time) reason.List {
 	if err := u.recordStart(ctx, unit); err != nil {
 		why := reason.New(reason.ActionFailed, "cannot record the update on the disk: "+err.Error())
-		u.participant.Fail(why, now)
+		u.Participant.Fail(why, now)
 		return reason.List{why}
 	}
 
@@ -122,23 +122,23 @@ func (u *Updater) recordStart(ctx context.Context, unit string) error {
 	}
 
 	// Forget what belongs to the previous update.
-	u.journal.Failed = ""
-	u.journal.TakenOver = nil
+	u.Journal.Failed = ""
+	u.Journal.TakenOver = nil
 	u.handedBack = nil
 
-	return u.journal.BeginUpdate(journal.Update{
+	return u.Journal.BeginUpdate(journal.Update{
 		Unit:          unit,
 		BootID:        u.BootID,
 		IsRunning:     true,
 		UndrainsFirst: u.drainBreaksChecks(),
-		NeedsRepair:   u.journal.Update.NeedsRepair,
+		NeedsRepair:   u.Journal.Update.NeedsRepair,
 
 		EarlierShutdown: u.earlierShutdown(ctx),
 	})
 }
 
 func (u *Updater) startUnit(ctx context.Context, unit string, now time.Time) error {
-	if err := u.participant.BeginUpdate(unit, now); err != nil {
+	if err := u.Participant.BeginUpdate(unit, now); err != nil {
 		return err
 	}
 
@@ -148,16 +148,11 @@ func (u *Updater) startUnit(ctx context.Context, unit string, now time.Time) err
 	return u.Machine.StartUpdate(ctx, unit)
 }
 
-// WhyRunning names the unit of the running update.
-func (u *Updater) WhyRunning() reason.Reason {
-	return reason.Reason{Code: reason.Updating, Subject: u.journal.Update.Unit}
-}
-
 // Poll looks at the unit of the running update once. If the unit has ended, Poll records its result.
 func (u *Updater) Poll(ctx context.Context, now time.Time) error {
 	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
-	result, err := u.Machine.UpdateResult(checkCtx, u.journal.Update.Unit)
+	result, err := u.Machine.UpdateResult(checkCtx, u.Journal.Update.Unit)
 	if err != nil || result.IsRunning {
 		return err
 	}
@@ -173,8 +168,8 @@ func (u *Updater) Poll(ctx context.Context, now time.Time) error {
 // one of this boot to [Updater.Poll].
 func (u *Updater) Recover(ctx context.Context, now time.Time) error {
 	// If only the rollout knows of a running update, the journal was damaged.
-	if unit := u.participant.RunningUpdate(); unit != "" && u.Phase() == journal.NoUpdate {
-		u.journal.SetUpdate(journal.Update{Unit: unit, BootID: u.BootID, IsRunning: true})
+	if unit := u.Participant.RunningUpdate(); unit != "" && u.Phase() == journal.NoUpdate {
+		u.Journal.SetUpdate(journal.Update{Unit: unit, BootID: u.BootID, IsRunning: true})
 	}
 
 	u.adoptDaemons(ctx, now)
@@ -183,7 +178,7 @@ func (u *Updater) Recover(ctx context.Context, now time.Time) error {
 	}
 
 	// An orderly shutdown waits for the unit, so the update may have a result.
-	result, err := u.Machine.UpdateResult(ctx, u.journal.Update.Unit)
+	result, err := u.Machine.UpdateResult(ctx, u.Journal.Update.Unit)
 	if err != nil {
 		return err
 	}
@@ -196,7 +191,7 @@ func (u *Updater) Recover(ctx context.Context, now time.Time) error {
 // end records the result of the unit, and the packages that the unit has installed.
 func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) error {
 	// Compare the packages with the baseline, if both lists are known.
-	before := u.journal.Packages(journal.BeforeUpdate)
+	before := u.Journal.Packages(journal.BeforeUpdate)
 	after, err := u.Machine.Packages(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -205,10 +200,10 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	var installed []string
 	if len(before) > 0 && err == nil {
 		installed = update.Added(before, after)
-		u.participant.ReportPackages(installed)
+		u.Participant.ReportPackages(installed)
 	}
 
-	record := u.journal.Update
+	record := u.Journal.Update
 	record.IsRunning = false
 	record.Installed = rollout.PackagesOf(installed).String()
 
@@ -217,8 +212,8 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
 		record.Cause = line.Of(report.Error, maxError)
 		record.IsIncomplete = len(report.Uninstallable) > 0
-		u.journal.SetPackages(journal.NotRestarted, report.OldCode)
-		u.saveDaemons(u.addEarlier(u.journal.Daemons(), report.Restarted))
+		u.Journal.SetPackages(journal.NotRestarted, report.OldCode)
+		u.saveDaemons(u.addEarlier(u.Journal.Daemons(), report.Restarted))
 		findings = findingsOf(&report)
 	}
 
@@ -229,14 +224,14 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	}
 
 	// The record is saved last, so that the next agent repeats all this after a crash.
-	u.participant.ReportFindings(findings)
+	u.Participant.ReportFindings(findings)
 	u.Log.Info("the update has ended", "unit", record.Unit, "failure", result.Failure, "installed", installed)
-	u.journal.Updated = now.UTC()
+	u.Journal.Updated = now.UTC()
 	if result.Failure != "" {
 		u.saveFailure(record, result.Failure, now)
 		return nil
 	}
-	u.journal.SetPackages(journal.ByUpdate, installed)
+	u.Journal.SetPackages(journal.ByUpdate, installed)
 	u.save(record, now)
 	return nil
 }
@@ -256,7 +251,3 @@ func findingsOf(report *pkgmanager.Report) rollout.Findings {
 	}
 	return findings
 }
-
-// RequestReboot makes the rollout of the installed update request the reboot that the machine's triggers ask for.
-// isNew is false if the rollout requests that reboot already.
-func (u *Updater) RequestReboot() (isNew bool) { return u.participant.RequestRebootAfterUpdate() }

@@ -75,10 +75,9 @@ func (u *Updater) Prepare(ctx context.Context, now time.Time) {
 	defer cancel()
 
 	// Start over if another update is next, or if the settings name another unit.
-	next := u.participant.NextUpdate(now)
+	next := u.Participant.NextUpdate(now)
 	if !u.isPreparationFor(next) {
-		u.dropPreparation(callCtx)
-		u.beginPreparation(next, now)
+		u.beginPreparation(callCtx, next, now)
 	}
 
 	err := u.advance(callCtx, next, now)
@@ -86,7 +85,7 @@ func (u *Updater) Prepare(ctx context.Context, now time.Time) {
 		u.retryLater(err.Error(), now)
 	}
 
-	u.participant.CompareWithCanaries(ctx, now)
+	u.Participant.CompareWithCanaries(ctx, now)
 	u.recordAgainIfAhead(now)
 }
 
@@ -98,9 +97,9 @@ func (u *Updater) recordAgainIfAhead(now time.Time) {
 		return
 	}
 
-	if u.participant.NextUpdate(now).IsAhead {
-		u.journal.SetRecordID("")
-		p.recordID = u.participant.RenewRecordID(p.rolloutID)
+	if u.Participant.NextUpdate(now).IsAhead {
+		u.Journal.SetRecordID("")
+		p.recordID = u.Participant.RenewRecordID(p.rolloutID)
 		p.enter(recording, now)
 	}
 }
@@ -109,26 +108,25 @@ func (u *Updater) isPreparationFor(next participant.PendingUpdate) bool {
 	return u.preparation.recordID == next.RecordID && u.preparation.unit == u.Settings.Rollouts.Update
 }
 
-// dropPreparation stops the package manager, and withdraws what the rollout was told about the preparation.
-func (u *Updater) dropPreparation(ctx context.Context) {
+// beginPreparation replaces the preparation with that of the next update.
+func (u *Updater) beginPreparation(ctx context.Context, next participant.PendingUpdate, now time.Time) {
+	// Stop the package manager, and withdraw what the rollout was told about the old preparation.
 	p := &u.preparation
 	if p.isRunning {
 		u.Warn("cannot stop the preparation of an update", u.Machine.PackageManager(p.unit).Stop(ctx))
 	}
-	u.participant.ForgetPreparation(p.rolloutID)
-}
+	u.Participant.ForgetPreparation(p.rolloutID)
 
-// beginPreparation chooses the first step for the next update.
-func (u *Updater) beginPreparation(next participant.PendingUpdate, now time.Time) {
-	u.preparation = preparation{rolloutID: next.RolloutID, recordID: next.RecordID, unit: u.Settings.Rollouts.Update}
+	// Choose the first step of the new one.
+	*p = preparation{rolloutID: next.RolloutID, recordID: next.RecordID, unit: u.Settings.Rollouts.Update}
 	switch next.RecordID {
 	case "": // no update is pending
-	case u.journal.RecordID:
+	case u.Journal.RecordID:
 		// An earlier agent has made the record, and a new one could have other versions. If it is lost, the download says so.
-		u.preparation.enter(downloading, now.Add(next.DownloadDelay))
+		p.enter(downloading, now.Add(next.DownloadDelay))
 	default:
-		u.journal.SetRecordID("")
-		u.preparation.enter(recording, now.Add(next.RecordDelay))
+		u.Journal.SetRecordID("")
+		p.enter(recording, now.Add(next.RecordDelay))
 	}
 }
 
@@ -148,18 +146,15 @@ func (u *Updater) advance(ctx context.Context, next participant.PendingUpdate, n
 		}
 		u.takeReport(ctx, &report, next, now)
 	}
-	if p.isRunning {
-		return nil
-	}
 
-	switch p.phase {
-	case recording:
+	switch {
+	case p.isRunning:
+	case p.phase == recording:
 		return u.startStep(ctx, pkgmanager.Record, now)
-	case downloading, rechecking:
+	case p.phase == downloading, p.phase == rechecking:
 		return u.startStep(ctx, pkgmanager.Download, now)
-	default:
-		return nil
 	}
+	return nil
 }
 
 // startStep starts a step when its time has come. It finds out earlier whether the unit supports steps, so that an operator's own
@@ -173,7 +168,7 @@ func (u *Updater) startStep(ctx context.Context, step pkgmanager.Step, now time.
 	}
 	if !canPrepare {
 		p.enter(unsupported, now)
-		u.participant.ForgetPreparation(p.rolloutID)
+		u.Participant.ForgetPreparation(p.rolloutID)
 		return nil
 	}
 
@@ -195,7 +190,7 @@ func (u *Updater) takeReport(ctx context.Context, report *pkgmanager.Report, nex
 	// nothing to prepare, and its update has not failed.
 	hasResult := report.Outcome != pkgmanager.Running && report.Outcome != pkgmanager.Failed
 	if next.IsSearch && hasResult {
-		if isFound := u.participant.EndSearch(ctx, next.RolloutID, report.Packages, now); !isFound {
+		if isFound := u.Participant.EndSearch(ctx, next.RolloutID, report.Packages, now); !isFound {
 			p.enter(nothingPending, now)
 			return
 		}
@@ -212,7 +207,7 @@ func (u *Updater) takeReport(ctx context.Context, report *pkgmanager.Report, nex
 		u.finishStep(report, next, now)
 	case pkgmanager.Gone: // the recorded versions cannot be installed, so repeating the step cannot help
 		why := reason.Reason{Code: reason.VersionsGone, Subject: p.rolloutID, Detail: line.Of(report.Error, maxError)}
-		u.participant.FailPreparation(p.rolloutID, why, now)
+		u.Participant.FailPreparation(p.rolloutID, why, now)
 		u.preparation = preparation{}
 	default:
 		u.retryLater(report.Error, now)
@@ -227,15 +222,15 @@ func (u *Updater) finishStep(report *pkgmanager.Report, next participant.Pending
 	p.retryDelay = 0
 
 	if p.phase == recording {
-		u.participant.ReportRecord(p.rolloutID, now)
+		u.Participant.ReportRecord(p.rolloutID, now)
 	}
-	u.participant.ReportPrepareError(p.rolloutID, "", now)
+	u.Participant.ReportPrepareError(p.rolloutID, "", now)
 	if !report.Interrupted {
-		u.participant.ReportPlan(p.rolloutID, report.Packages)
+		u.Participant.ReportPlan(p.rolloutID, report.Packages)
 	}
 
 	if p.phase == recording {
-		u.journal.SetRecordID(p.recordID)
+		u.Journal.SetRecordID(p.recordID)
 		p.enter(downloading, now.Add(next.DownloadDelay))
 		return
 	}
@@ -257,18 +252,18 @@ func (u *Updater) retryLater(failure string, now time.Time) {
 	p.enter(p.phase, now.Add(delay))
 
 	u.Log.Warn("cannot prepare the update, retrying", "in", delay.Round(time.Second), "error", p.failure)
-	u.participant.ReportPrepareError(p.rolloutID, p.failure, now)
+	u.Participant.ReportPrepareError(p.rolloutID, p.failure, now)
 }
 
 // WhyUnprepared returns a reason if an update is requested, and the machine does not have its packages, or is ahead of
 // its canaries.
 func (u *Updater) WhyUnprepared(now time.Time) reason.List {
-	if !u.participant.RequestsUpdate() {
+	if !u.Participant.RequestsUpdate() {
 		return nil
 	}
 
 	p := &u.preparation
-	next := u.participant.NextUpdate(now)
+	next := u.Participant.NextUpdate(now)
 	because := func(code reason.Code, detail string) reason.List {
 		return reason.List{{Code: code, Subject: next.RolloutID, Detail: detail}}
 	}
@@ -279,11 +274,11 @@ func (u *Updater) WhyUnprepared(now time.Time) reason.List {
 	case !u.isPreparationFor(next):
 		return because(reason.Preparing, "it must record its versions again")
 	case p.phase == prepared:
-		return u.participant.WhyAhead(now)
+		return u.Participant.WhyAhead(now)
 	case p.failure != "":
 		return because(reason.PrepareFailed, p.failure)
 	case next.IsAhead:
-		return u.participant.WhyAhead(now)
+		return u.Participant.WhyAhead(now)
 	case p.phase == recording:
 		return because(reason.Preparing, "it records the versions to install")
 	case now.Before(p.startAt):
@@ -301,7 +296,7 @@ func (u *Updater) NeedsRecheck(grantedAt, now time.Time) bool {
 	}
 
 	isStale := grantedAt.Sub(p.downloadedAt) > freshFor
-	return isStale && u.participant.NextUpdate(now).IsDue
+	return isStale && u.Participant.NextUpdate(now).IsDue
 }
 
 // BeginRecheck makes [Updater.Prepare] repeat the download.
@@ -314,7 +309,7 @@ func (u *Updater) IsRechecking() bool { return u.preparation.phase == rechecking
 // The agent calls it only for a machine that is in service.
 func (u *Updater) FinishIfUpToDate(ctx context.Context, now time.Time) {
 	p := &u.preparation
-	next := u.participant.NextUpdate(now)
+	next := u.Participant.NextUpdate(now)
 	if p.phase != prepared || !next.IsDue {
 		return
 	}
@@ -325,20 +320,20 @@ func (u *Updater) FinishIfUpToDate(ctx context.Context, now time.Time) {
 	}
 
 	// After a failure, the machine must pass all steps of an update again.
-	if u.journal.LastUpdate.HasFailed || u.participant.HasRelapsed() {
+	if u.Journal.LastUpdate.HasFailed || u.Participant.HasRelapsed() {
 		return
 	}
 
 	// After an upgrade by hand, a service or the kernel may run old code. Services that the last update could not restart do not
 	// count: this update would leave them too.
-	notRestarted := u.journal.Packages(journal.NotRestarted)
+	notRestarted := u.Journal.Packages(journal.NotRestarted)
 	needsRestart := func(service string) bool { return !slices.Contains(notRestarted, service) }
 	if slices.ContainsFunc(p.plan.OldCode, needsRestart) || u.mayNeedReboot(ctx) {
 		return
 	}
 
 	// Later stages take the result as proof that these packages work.
-	if u.journal.IsUnhealthy() || u.runChecks(ctx) != checksPassed {
+	if u.Journal.IsUnhealthy() || u.runChecks(ctx) != checksPassed {
 		return
 	}
 	if next.IsCanary && u.hasUntriedServices(ctx) {
@@ -349,9 +344,9 @@ func (u *Updater) FinishIfUpToDate(ctx context.Context, now time.Time) {
 	}
 
 	u.notePackages(ctx)
-	u.journal.SetPackages(journal.ByUpdate, nil)
-	u.journal.FinishEmptyUpdate(p.unit, len(p.plan.Uninstallable) > 0, now)
-	u.participant.FinishUpToDate(p.rolloutID, p.unit, findingsOf(&p.plan), now)
+	u.Journal.SetPackages(journal.ByUpdate, nil)
+	u.Journal.FinishEmptyUpdate(p.unit, len(p.plan.Uninstallable) > 0, now)
+	u.Participant.FinishUpToDate(p.rolloutID, p.unit, findingsOf(&p.plan), now)
 }
 
 // mayNeedReboot reports whether a trigger asks for a reboot, or gives no answer.

@@ -21,22 +21,22 @@ import (
 // retirePoll is how often the agent looks at the daemons that have not passed their last update.
 const retirePoll = time.Minute
 
-func (u *Updater) daemons() daemons.Machine { return u.journal.DaemonHost() }
+func (u *Updater) daemons() daemons.Machine { return u.Journal.DaemonHost() }
 
 // record lists the daemons for the next update. A canary also answers for those that ran in earlier updates, so that a daemon
 // cannot escape the check by being down already.
 func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, error) {
 	machine := u.daemons()
-	if next := u.participant.NextUpdate(now); next.IsCanary || next.IsRepeat {
+	if next := u.Participant.NextUpdate(now); next.IsCanary || next.IsRepeat {
 		machine.Vouched = u.memory()
 	}
-	return machine.Record(ctx, u.journal.Daemons(), now)
+	return machine.Record(ctx, u.Journal.Daemons(), now)
 }
 
 // NoteRetry is called when an operator retries a failed update. That accepts the daemons which were reported as disabled, so the
 // retry does not fail for them again.
 func (u *Updater) NoteRetry() {
-	if list := u.journal.Daemons(); len(list) > 0 {
+	if list := u.Journal.Daemons(); len(list) > 0 {
 		list.NoteRetry()
 		u.saveDaemons(list)
 	}
@@ -46,23 +46,23 @@ func (u *Updater) NoteRetry() {
 // the canary of the next update.
 func (u *Updater) rememberDaemons() {
 	memory := u.memory()
-	memory.Add(u.journal.Daemons())
-	u.journal.SetPackages(journal.RanFirst, memory.New)
-	u.journal.SetPackages(journal.Ran, memory.Ran)
-	u.journal.SetTrialDaemons(u.journal.Daemons())
+	memory.Add(u.Journal.Daemons())
+	u.Journal.SetPackages(journal.RanFirst, memory.New)
+	u.Journal.SetPackages(journal.Ran, memory.Ran)
+	u.Journal.SetTrialDaemons(u.Journal.Daemons())
 }
 
 // memory returns the names of the daemons that ran in earlier updates.
 func (u *Updater) memory() daemons.Memory {
-	return daemons.Memory{Ran: u.journal.Packages(journal.Ran), New: u.journal.Packages(journal.RanFirst)}
+	return daemons.Memory{Ran: u.Journal.Packages(journal.Ran), New: u.Journal.Packages(journal.RanFirst)}
 }
 
 // awaitsUndrain reports whether hooks may keep daemons from running.
-func (u *Updater) awaitsUndrain() bool { return u.journal.HooksMayStopDaemons() }
+func (u *Updater) awaitsUndrain() bool { return u.Journal.HooksMayStopDaemons() }
 
 // RecordDaemons lists the daemons of a machine that is about to be drained for an update. After an error the update must not begin.
 func (u *Updater) RecordDaemons(ctx context.Context, now time.Time) (daemons.List, error) {
-	if !u.participant.RequestsUpdate() {
+	if !u.Participant.RequestsUpdate() {
 		return nil, nil
 	}
 
@@ -74,7 +74,7 @@ func (u *Updater) RecordDaemons(ctx context.Context, now time.Time) (daemons.Lis
 // KeepDaemons saves the list that RecordDaemons made at recordedAt, and notes which daemons the handover of the elected services
 // has stopped since. It precedes the hooks of the drain. After an error the update must not begin.
 func (u *Updater) KeepDaemons(ctx context.Context, list daemons.List, recordedAt time.Time) error {
-	if !u.participant.RequestsUpdate() {
+	if !u.Participant.RequestsUpdate() {
 		return nil
 	}
 
@@ -85,8 +85,8 @@ func (u *Updater) KeepDaemons(ctx context.Context, list daemons.List, recordedAt
 		return err
 	}
 
-	u.hasRecoveredOnce = u.hasRecoveredOnce && u.participant.HasRelapsed()
-	return u.journal.SetDaemons(list)
+	u.hasRecoveredOnce = u.hasRecoveredOnce && u.Participant.HasRelapsed()
+	return u.Journal.SetDaemons(list)
 }
 
 // noteDrain notes which daemons the drain has stopped. That decides which ones the agent may start after the installation.
@@ -94,7 +94,7 @@ func (u *Updater) noteDrain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	list := u.journal.Daemons()
+	list := u.Journal.Daemons()
 	u.Warn("cannot tell which services the drain has stopped", u.daemons().NoteDrain(ctx, list))
 	u.saveDaemons(list)
 }
@@ -104,7 +104,7 @@ func (u *Updater) noteNewDaemons(ctx context.Context, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	list, err := u.daemons().AddNew(ctx, u.journal.Daemons(), now)
+	list, err := u.daemons().AddNew(ctx, u.Journal.Daemons(), now)
 	u.Warn("cannot tell which services the update has added", err)
 	u.saveDaemons(list)
 }
@@ -114,13 +114,13 @@ func (u *Updater) reportDaemons(ctx context.Context, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	for _, warning := range u.daemons().Warnings(ctx, u.journal.Daemons(), now) {
-		u.participant.ReportWarning(line.Of(warning, maxError))
+	for _, warning := range u.daemons().Warnings(ctx, u.Journal.Daemons(), now) {
+		u.Participant.ReportWarning(line.Of(warning, maxError))
 	}
 }
 
 func (u *Updater) saveDaemons(list daemons.List) {
-	u.Warn("cannot save the list of services", u.journal.SetDaemons(list))
+	u.Warn("cannot save the list of services", u.Journal.SetDaemons(list))
 }
 
 // recordIfAllPass records the daemons for an update that installs nothing. It reports false, and saves nothing, if a daemon
@@ -130,7 +130,7 @@ func (u *Updater) recordIfAllPass(ctx context.Context, now time.Time) bool {
 	defer cancel()
 
 	// First those that have not passed the previous update, and then those of this one.
-	verdict, err := u.daemons().Review(ctx, u.journal.Daemons(), now)
+	verdict, err := u.daemons().Review(ctx, u.Journal.Daemons(), now)
 	if err != nil || len(verdict.Failing()) > 0 {
 		return false
 	}
@@ -155,8 +155,8 @@ func (u *Updater) StartDaemons(ctx context.Context) {
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	machine, list := u.daemons(), u.journal.Daemons()
-	machine.InstalledNothing = len(u.journal.Packages(journal.ByUpdate)) == 0
+	machine, list := u.daemons(), u.Journal.Daemons()
+	machine.InstalledNothing = len(u.Journal.Packages(journal.ByUpdate)) == 0
 	started, err := machine.Start(ctx, list)
 	if len(started) > 0 {
 		u.Log.Info("starting services that ran before the update", "services", started)
@@ -202,12 +202,12 @@ func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
 	}
 
 	// After a relapse, the list has only the daemons that had not passed. The others are still on trial.
-	return u.checkAfterSoak(ctx, u.journal.Daemons(), since, now)
+	return u.checkAfterSoak(ctx, u.Journal.Daemons(), since, now)
 }
 
 // checkDaemons fails if a daemon of the list is down, or has crashed after since.
 func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error {
-	list := u.journal.Daemons()
+	list := u.Journal.Daemons()
 	verdict, err := u.daemons().Judge(ctx, list, since, now)
 	if err != nil {
 		return err
@@ -222,7 +222,7 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 
 	// A daemon that has only just started delays the return to service. Once the machine is back, whether it soaks or waits for
 	// the reboot of its update, a restart is no failure.
-	awaitsReboot := !u.IsUnverified() && u.participant.AwaitsReboot()
+	awaitsReboot := !u.IsUnverified() && u.Participant.AwaitsReboot()
 	isReturning := u.awaitsChecks() && !awaitsReboot
 	if pending := verdict.Pending(); isReturning && len(pending) > 0 {
 		return fmt.Errorf("%s has yet to keep running after the update (journalctl -u %s)", pending[0], input.ShellWord(pending[0]))
@@ -238,8 +238,8 @@ func (u *Updater) explain(ctx context.Context, verdict daemons.Verdict, list dae
 // crashPeriod is how long a crash fails the checks. After a second relapse it is a whole soak or, without a soak,
 // health.deadline. A service that crashes every few minutes would otherwise recover each time, and never fail the update.
 func (u *Updater) crashPeriod() time.Duration {
-	if u.hasRecoveredOnce && u.participant.HasRelapsed() {
-		return daemons.CrashPeriod(max(cmp.Or(u.canary.Soak, u.Settings.Health.Deadline), u.Settings.Health.StableFor))
+	if u.hasRecoveredOnce && u.Participant.HasRelapsed() {
+		return daemons.CrashPeriod(max(cmp.Or(u.Canary.Soak, u.Settings.Health.Deadline), u.Settings.Health.StableFor))
 	}
 	return daemons.CrashPeriod(u.Settings.Health.StableFor)
 }
@@ -247,7 +247,7 @@ func (u *Updater) crashPeriod() time.Duration {
 // RetireDaemons removes the daemons that have passed from the list when the soak of the last update is over.
 // An operator may then stop them.
 func (u *Updater) RetireDaemons(ctx context.Context, now time.Time) {
-	if !u.canary.KnowsSoak() || u.mustRunDaemons(now) {
+	if !u.Canary.KnowsSoak() || u.mustRunDaemons(now) {
 		u.daemonsRetired = time.Time{} // the first look follows the soak immediately, however recent the last one was
 		return
 	}
@@ -258,7 +258,7 @@ func (u *Updater) RetireDaemons(ctx context.Context, now time.Time) {
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	unpassed, err := u.daemons().Unpassed(ctx, u.journal.Daemons(), now)
+	unpassed, err := u.daemons().Unpassed(ctx, u.Journal.Daemons(), now)
 	u.Warn("cannot tell which services have passed the last update", err)
 	if err == nil {
 		u.saveDaemons(unpassed)
@@ -269,9 +269,9 @@ func (u *Updater) RetireDaemons(ctx context.Context, now time.Time) {
 // An update that has failed is the operator's to judge.
 func (u *Updater) awaitsChecks() bool {
 	if u.IsUnverified() {
-		return !u.journal.Update.IsRunning && !u.journal.Update.HasFailed
+		return !u.Journal.Update.IsRunning && !u.Journal.Update.HasFailed
 	}
-	return u.participant.AwaitsReturn()
+	return u.Participant.AwaitsReturn()
 }
 
 // mustRunDaemons reports whether every daemon of the list must run: while the last update is verified, soaks or has relapsed.
@@ -279,12 +279,12 @@ func (u *Updater) mustRunDaemons(now time.Time) bool {
 	if u.IsUnverified() {
 		return u.awaitsChecks()
 	}
-	if u.awaitsChecks() || u.participant.MustRecover() {
+	if u.awaitsChecks() || u.Participant.MustRecover() {
 		return true
 	}
 
 	// A cancelled rollout has no soak, but the next rollout must know what the update has broken.
-	isRecent := !u.journal.LastUpdate.HasFailed && now.Sub(u.journal.Updated) < u.canary.Soak
-	isSoaking := now.Sub(u.participant.SoakingSince(now)) < u.canary.Soak
+	isRecent := !u.Journal.LastUpdate.HasFailed && now.Sub(u.Journal.Updated) < u.Canary.Soak
+	isSoaking := now.Sub(u.Participant.SoakingSince(now)) < u.Canary.Soak
 	return isRecent || isSoaking
 }

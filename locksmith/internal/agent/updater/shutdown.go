@@ -15,8 +15,8 @@ import (
 // earlierShutdown returns the time of a shutdown that is scheduled already when an update begins, and so is not that update's doing.
 // The result is for [journal.Update.EarlierShutdown].
 func (u *Updater) earlierShutdown(ctx context.Context) int64 {
-	if u.BeganInThisBoot() && u.journal.Update.MayShutDown { // the shutdown of the first attempt counts for a retry too
-		return u.journal.Update.EarlierShutdown
+	if u.BeganInThisBoot() && u.Journal.Update.MayShutDown { // the shutdown of the first attempt counts for a retry too
+		return u.Journal.Update.EarlierShutdown
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, setup.StoreTimeout)
@@ -35,13 +35,13 @@ func (u *Updater) findShutdown(ctx context.Context) error {
 	defer cancel()
 
 	at, err := u.Machine.ScheduledShutdown(ctx)
-	hasLogind := u.journal.Placeholder == u.BootID || u.journal.Update.MayShutDown // it has answered in this boot
+	hasLogind := u.Journal.Placeholder == u.BootID || u.Journal.Update.MayShutDown // it has answered in this boot
 	switch {
 	case err != nil && hasLogind:
 		return fmt.Errorf("cannot find out whether the update has scheduled a shutdown: %w", err)
 	case err != nil:
 		return nil
-	case !at.IsZero() && at.UnixMicro() != u.journal.Update.EarlierShutdown:
+	case !at.IsZero() && at.UnixMicro() != u.Journal.Update.EarlierShutdown:
 		return fmt.Errorf("the update has scheduled a shutdown for %s; to continue without it, run: shutdown -c", human.Time(at))
 	}
 
@@ -58,7 +58,7 @@ func (u *Updater) findShutdown(ctx context.Context) error {
 
 // CheckShutdown is a health check that fails while a shutdown is pending that the update has scheduled.
 func (u *Updater) CheckShutdown(ctx context.Context) error {
-	if !u.BeganInThisBoot() || !u.journal.Update.MayShutDown {
+	if !u.BeganInThisBoot() || !u.Journal.Update.MayShutDown {
 		return nil
 	}
 	return u.findShutdown(ctx)

@@ -17,7 +17,7 @@ func (u *Updater) IsOnTrial(now time.Time) bool { return u.mustRunDaemons(now) |
 
 // isWatched reports whether an update is done, and other machines have yet to follow it.
 func (u *Updater) isWatched(now time.Time) bool {
-	return !u.IsUnverified() && u.participant.IsOnTrial(now)
+	return !u.IsUnverified() && u.Participant.IsOnTrial(now)
 }
 
 // checkAfterSoak fails if a service has failed or crashed while the machine is on trial. It leaves out the daemons
@@ -28,7 +28,7 @@ func (u *Updater) checkAfterSoak(ctx context.Context, judged daemons.List, since
 	}
 
 	// Look for a failure among the daemons, and then among the elected services.
-	list := slices.DeleteFunc(u.journal.TrialDaemons(), func(d daemons.Daemon) bool { return judged.Has(d.Name) })
+	list := slices.DeleteFunc(u.Journal.TrialDaemons(), func(d daemons.Daemon) bool { return judged.Has(d.Name) })
 	verdict, err := u.daemons().JudgeFailures(ctx, list, since, now)
 	if err == nil {
 		err = u.explain(ctx, verdict, list)
@@ -41,14 +41,14 @@ func (u *Updater) checkAfterSoak(ctx context.Context, judged daemons.List, since
 	}
 
 	// The failure does not count if the rollout has ended meanwhile, so ask the store.
-	u.Warn("cannot tell whether the rollout of an update is over", u.participant.ConfirmTrials(ctx, now))
+	u.Warn("cannot tell whether the rollout of an update is over", u.Participant.ConfirmTrials(ctx, now))
 	if !u.isWatched(now) {
 		return nil
 	}
 
 	// Put the failed daemons back on the list of those that must run. Otherwise stopping one would let the rollout continue.
 	failed := slices.DeleteFunc(list, func(d daemons.Daemon) bool { return !slices.Contains(verdict.Failing(), d.Name) })
-	others := slices.DeleteFunc(u.journal.Daemons(), func(d daemons.Daemon) bool { return failed.Has(d.Name) })
+	others := slices.DeleteFunc(u.Journal.Daemons(), func(d daemons.Daemon) bool { return failed.Has(d.Name) })
 	u.saveDaemons(append(others, failed...))
 	return err
 }
@@ -65,7 +65,7 @@ func (u *Updater) checkElectedAfterSoak(ctx context.Context, since, now time.Tim
 		}
 
 		hasJustFailedOver := u.hasFailedHere(s) && s.FailedAt.After(since)
-		if hasJustFailedOver && u.participant.IsOnTrialAsCanary(now) {
+		if hasJustFailedOver && u.Participant.IsOnTrialAsCanary(now) {
 			return failedSinceUpdate(s.Name)
 		}
 	}

@@ -26,7 +26,7 @@
 //   - failure.go has the ways into and out of [journal.UpdateFailed], and reports relapses.
 //   - services.go checks the daemons until the end of the soak, and trial.go for the rest of the trial.
 //   - shutdown.go checks for a shutdown that the update has scheduled.
-//   - takeover.go moves the elected services to a canary, and elected.go checks them.
+//   - elected.go checks the elected services, and moves them to a canary.
 //   - earlier.go reads the lists of services that earlier releases have left on the disk.
 package updater
 
@@ -41,11 +41,12 @@ import (
 )
 
 // Updater takes one update at a time through its steps. Only the agent's goroutine may use it.
+// Call [Updater.Recover] when the journal and the participant are loaded.
 type Updater struct {
 	*setup.Setup
-	journal     *journal.Journal
-	participant *participant.Participant
-	canary      *canary.Watch
+	Journal     *journal.Journal
+	Participant *participant.Participant
+	Canary      *canary.Watch
 
 	preparation      preparation // of the next update
 	survey           survey      // the health checks before and after the last drain
@@ -57,42 +58,37 @@ type Updater struct {
 	hasRecoveredOnce bool        // a relapse of the last update has ended
 }
 
-// New returns an Updater. Call [Updater.Recover] when the journal and the participant are loaded.
-func New(s *setup.Setup, j *journal.Journal, p *participant.Participant, c *canary.Watch) *Updater {
-	return &Updater{Setup: s, journal: j, participant: p, canary: c}
-}
-
 // Phase returns how far the update is.
-func (u *Updater) Phase() journal.UpdatePhase { return u.journal.Update.Phase() }
+func (u *Updater) Phase() journal.UpdatePhase { return u.Journal.Update.Phase() }
 
 // IsUnverified reports whether an update has begun, and the machine has not passed its checks since.
 func (u *Updater) IsUnverified() bool { return u.Phase() != journal.NoUpdate }
 
 // BeganInThisBoot reports whether there is an unverified update that no reboot has followed.
-func (u *Updater) BeganInThisBoot() bool { return u.journal.Update.BootID == u.BootID }
+func (u *Updater) BeganInThisBoot() bool { return u.Journal.Update.BootID == u.BootID }
 
 // EndedAt returns when the unit of the last update ended.
-func (u *Updater) EndedAt() time.Time { return u.journal.Updated }
+func (u *Updater) EndedAt() time.Time { return u.Journal.Updated }
 
 // UndrainsFirst reports whether the health checks of the updated machine can pass only after the undrain.
-func (u *Updater) UndrainsFirst() bool { return u.journal.Update.UndrainsFirst }
+func (u *Updater) UndrainsFirst() bool { return u.Journal.Update.UndrainsFirst }
 
 // Finish records that the machine has passed its checks, and is in service again. It reports the services that are still down,
 // unless the update has a reboot to come.
 func (u *Updater) Finish(ctx context.Context, now time.Time) {
-	if u.awaitsChecks() && !u.participant.AwaitsReboot() {
+	if u.awaitsChecks() && !u.Participant.AwaitsReboot() {
 		u.reportDaemons(ctx, now)
 	}
 	if u.IsUnverified() {
 		u.rememberDaemons()
 	}
 
-	u.journal.FinishUpdate()
+	u.Journal.FinishUpdate()
 }
 
 // save records that the update is installed or has failed. The report is written first: after a crash between the two writes,
 // the journal makes the next agent repeat the step.
 func (u *Updater) save(record journal.Update, now time.Time) {
-	u.participant.ReportUpdate(u.whyFailed(&record), now)
-	u.journal.SetUpdate(record)
+	u.Participant.ReportUpdate(u.whyFailed(&record), now)
+	u.Journal.SetUpdate(record)
 }
