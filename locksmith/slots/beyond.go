@@ -15,9 +15,9 @@ import (
 // A machine can be down without a slot: it has crashed, was rebooted by hand, or a restore of the store has lost its grant.
 // Its agent then takes a slot whatever the limits say, so that other machines wait for it.
 
-// FailWithoutSlot records a machine that is down already, in the phase Verifying or, if r says so, Updating. Unless why is empty,
-// that counts as a failed return, as in [Slot.Fail]. If there is a slot with the machine's id, FailWithoutSlot returns that one
-// unchanged: it may be another program's.
+// FailWithoutSlot gives a slot to a machine that is down already, without asking the rules. The slot has the phase Updating if r
+// has it, and otherwise Verifying. Unless why is empty, the machine also counts as a failed return, as in [Slot.Fail]. If there is
+// a slot with the machine's id, FailWithoutSlot returns that one unchanged: it may be another program's.
 func (g *Group) FailWithoutSlot(ctx context.Context, r Record, why string, now time.Time) (*Slot, error) {
 	if err := r.Check(); err != nil {
 		return nil, err
@@ -36,8 +36,10 @@ func (g *Group) FailWithoutSlot(ctx context.Context, r Record, why string, now t
 		}
 		held = r
 
+		// The index of the v2 semaphore follows the writes of the standing and the history. So if there is no failure to record,
+		// the standing is written unchanged, to show the semaphore's clients that there is a new holder.
 		terms, err := t.readTerms()
-		ops := []clientv3.Op{putJSON(g.standingKey(), terms.Standing)} // that tells the v2 semaphore of the change
+		ops := []clientv3.Op{putJSON(g.standingKey(), terms.Standing)}
 		if why != "" {
 			ops = g.countFailure(terms, &r, now)
 		}
@@ -51,8 +53,9 @@ func (g *Group) FailWithoutSlot(ctx context.Context, r Record, why string, now t
 	return &Slot{Record: held, group: g}, nil
 }
 
-// Regain is [Group.FailWithoutSlot] for a machine whose grant a restore of the store has lost. It returns [ErrNotHeld] if the
-// history knows the grant, because then somebody has ended it, and if the store is full.
+// Regain takes the slot again, as [Group.FailWithoutSlot] does, after a restore of the store from a backup has lost it. It returns
+// [ErrNotHeld] if the history knows the grant: then the slot was not lost, but released by somebody. It also returns ErrNotHeld if
+// the store is full.
 func (s *Slot) Regain(ctx context.Context, r Record, now time.Time) (*Slot, error) {
 	isKnown, err := s.group.KnowsGrant(ctx, s.Record.ID, s.Fence())
 	if err != nil {
@@ -69,7 +72,8 @@ func (s *Slot) Regain(ctx context.Context, r Record, now time.Time) (*Slot, erro
 	return slot, err
 }
 
-// KnowsGrant reports whether the history may have a grant. If the slot is gone and the history lacks it, a restore has lost both.
+// KnowsGrant reports whether the history has an event of the grant with this machine id and fence. A damaged history counts as
+// having one. If a slot is gone and the history does not know its grant, a restore has lost both.
 func (g *Group) KnowsGrant(ctx context.Context, id string, fence int64) (bool, error) {
 	events, err := g.History(ctx, keptEvents)
 	if _, isDamaged := errors.AsType[*DamagedError](err); isDamaged {

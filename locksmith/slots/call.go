@@ -8,8 +8,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// The monitor has a copy of the whole fleet, so it knows whose turn it is without a request. It calls that machine: it writes its
-// key in the queue again, unchanged. In a long queue, waiters watch their own key and ask for a slot only then: see oncall.go.
+// The monitor has a copy of the whole fleet, so it knows whose turn it is without asking the store. It calls that machine by
+// writing the machine's key in the queue again, unchanged. In a long queue, each waiter watches only its own key, and asks for a
+// slot when the key is written: see oncall.go.
 //
 // A call grants nothing. The machine decides by the same rules as always, so a wrong call only costs a few reads.
 
@@ -25,7 +26,7 @@ const (
 // caller is what a monitor remembers about the queue of one group.
 type caller struct {
 	group    *Group
-	calledAt map[int64]time.Time // of the machines whose turn it is, by position
+	calledAt map[int64]time.Time // when each machine whose turn it is was last called, by its Request.Position
 	lastCall time.Time
 }
 
@@ -36,7 +37,9 @@ func (m *monitor) calls(s *Snapshot) (due []monitorWrite) {
 		c := m.callers[name]
 		if c == nil {
 			c = &caller{group: m.fleet.sibling(name), lastCall: now}
-			c.group.skew.noteReturns(view, now) // so the present holders count from now, whatever this machine's clock says
+			// This counts as a first read of the group. So the holders that exist already are timed from this moment, and a wrong
+			// clock on the monitor's machine cannot make them look dead.
+			c.group.skew.noteReturns(view, now)
 		}
 		callers[name] = c
 		c.group.skew.correct(view, now)
@@ -50,11 +53,13 @@ func (m *monitor) calls(s *Snapshot) (due []monitorWrite) {
 	return due
 }
 
-// review returns the writes for a queue that is not empty.
+// review returns the writes for a queue that is not empty: a call for each machine that may go and was not called within
+// recallInterval, and the release of a dead holder if there seems to be one.
 func (c *caller) review(s *Snapshot, now time.Time) (due []monitorWrite) {
 	view, calledAt := s.Groups[c.group.group], map[int64]time.Time{}
 
-	// The monitor's clock may be wrong. So if nobody was called for a while, it calls one machine that only waits for a time.
+	// The monitor's clock may be wrong. So if nobody in a long queue was called for a while, the monitor also calls the first
+	// machine that is refused only because of the time. That machine then judges by its own clock.
 	isQuiet := len(view.Queue) > shortQueue && now.Sub(c.lastCall) >= farPoll
 	for _, turn := range s.Decide(c.group.group, now) {
 		if turn.Verdict != nil {
@@ -79,7 +84,8 @@ func (c *caller) review(s *Snapshot, now time.Time) (due []monitorWrite) {
 	return due
 }
 
-// holdsByAnyClock reports whether a machine with another time would be refused too. A hold lasts too long to be worth a call.
+// holdsByAnyClock reports whether a refusal would also stand on a machine whose clock differs from the monitor's. An operator's
+// hold does end at a time, but lasts too long to be worth a call.
 func holdsByAnyClock(refused *RefusedError) bool {
 	switch refused.Kind {
 	case RefusedClosed: // the monitor may also lack the time zone
@@ -98,7 +104,7 @@ func (v *GroupView) looksDead(r Record, now time.Time) bool {
 	return !v.Policy.sparesLiveAgent(r) || !slices.ContainsFunc(v.Agents, func(s Status) bool { return s.ID == r.ID })
 }
 
-// call wakes a machine, if it still has its position.
+// call returns the write that wakes a machine. It does nothing if the machine has left its place in the queue.
 func (c *caller) call(r Request) monitorWrite {
 	return func(ctx context.Context) error {
 		t, key := c.group.begin(ctx, "call "+r.Name()), c.group.queueKey(r)
@@ -108,7 +114,8 @@ func (c *caller) call(r Request) monitorWrite {
 	}
 }
 
-// releaseDead applies the dead-holder policy, as a machine does that is refused a slot. Those that wait for a call do not ask.
+// releaseDead returns the write that applies the dead-holder policy. Usually a machine does that when it is refused a slot, but
+// machines that wait for a call do not ask for one.
 func (c *caller) releaseDead(now time.Time) monitorWrite {
 	return func(ctx context.Context) error {
 		g := c.group

@@ -9,15 +9,17 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 )
 
-// census compares the list of machines with the statuses and the slots, to find out who is down and who is awaited.
+// census is an index of a [Snapshot] that tells which machines are down, and which ones later stages wait for. It compares three
+// sources: the list of machines (GroupView.Machines), the statuses of the live agents (GroupView.Agents), and the slots. Its
+// answers are the obstacles in the [Facts].
 type census struct {
 	groups  map[string]*GroupView
 	names   []string              // of the groups, sorted
 	holders []Record              // of all groups
 	unheard map[string][]*Absence // by group: the listed machines that have no status
 
-	byID   map[string][]*Status // of all groups
-	byBoot map[string][]*Status // by present and previous boot id
+	byID   map[string][]*Status // the statuses of all groups, by machine id
+	byBoot map[string][]*Status // the same, by present and by previous boot id
 }
 
 // Absence is a listed machine whose agent has no status.
@@ -27,7 +29,7 @@ type Absence struct {
 	// as all are after an outage of the store.
 	Missing bool
 
-	needsID bool // its host name is not unique
+	needsID bool // a command must name the machine by its id: see noteNamesakes
 }
 
 // Obstacle returns the machine as the rules see it if it counts as down.
@@ -43,10 +45,11 @@ func (a *Absence) Obstacle() *Obstacle {
 // Absent returns the silent and the missing machines of a group that have neither a slot nor a place in the queue, in key order.
 func (s *Snapshot) Absent(group string) []Absence { return s.census().absent(group) }
 
-// Down returns the machines that the limits count: the holders of all groups and, unless the policy opts out, the
-// absent and the unhealthy machines. Silent ones count because a doubt must not allow a reboot.
+// Down returns the machines that the limits count: the holders of all groups and, unless the policy opts out, the absent and the
+// unhealthy machines. A silent machine may well be up, but counts because a doubt must not allow a reboot.
 func (s *Snapshot) Down() []*Obstacle { return s.census().down() }
 
+// census indexes the statuses, finds the listed machines that have none, and looks up the home of each restart that names none.
 func (s *Snapshot) census() *census {
 	c := &census{
 		groups: s.Groups, names: slices.Sorted(maps.Keys(s.Groups)), holders: s.Holders(), unheard: map[string][]*Absence{},
@@ -76,6 +79,7 @@ func (s *Snapshot) census() *census {
 	return c
 }
 
+// findUnheard returns the listed machines of a group that have no status. Those with a mark of the monitor are missing.
 func (c *census) findUnheard(g *GroupView) (found []*Absence) {
 	for i := range g.Machines {
 		m := &g.Machines[i]
@@ -94,8 +98,9 @@ func (c *census) findUnheard(g *GroupView) (found []*Absence) {
 	return found
 }
 
-// noteNamesakes marks the machines that 'forget' can find only by their id. One that was reinstalled twice has left two entries
-// with one name. Clones share their id, so the name remains the better choice for them.
+// noteNamesakes sets needsID for the machines that 'locksmithctl forget' can find only by their id, because they share a name. For
+// example, a machine that was reinstalled twice has left two entries with one name and different ids. Clones share their id too, so
+// the name remains the better choice for them.
 func noteNamesakes(machines []*Absence) {
 	shortName := func(a *Absence) string { // without the domain, as commands accept it
 		name, _, _ := strings.Cut(strings.ToLower(a.Name()), ".")
@@ -128,12 +133,18 @@ func (c *census) homeOf(r *Record) string {
 	return ""
 }
 
+// isAlive reports whether an entry of the list has a status.
 func (c *census) isAlive(m *Machine) bool {
 	return slices.ContainsFunc(c.byID[m.ID], func(a *Status) bool { return a.Group == m.Group && m.Is(a) })
 }
 
-// isSuperseded reports whether the machine of an entry without a status lives on under another name, id or group. A name or
-// an id alone does not show that, because both repeat. Nor does a boot id alone: containers share it.
+// isSuperseded reports whether an entry without a status is only left over, because its machine reports under another name, id or
+// group. That is so if a status has:
+//
+//   - the entry's id and group, and its host name with or without the domain; or
+//   - the entry's boot id, as its present or previous one, and also the entry's id or host name.
+//
+// One match alone is not enough: different machines can have the same name or id, and containers share a boot id.
 func (c *census) isSuperseded(m *Machine) bool {
 	hasOtherDomain := func(a *Status) bool { return a.Group == m.Group && SameHost(a.Hostname, m.Hostname) }
 	sharesIDOrName := func(a *Status) bool {
@@ -149,6 +160,7 @@ func (c *census) absent(group string) (found []Absence) {
 		return nil
 	}
 
+	// A usage serves here as a set of machines: those that have a slot or a place in the queue.
 	present := newUsage()
 	for _, r := range slices.Concat(requestsOf(c.holders), c.groups[group].Queue) {
 		present.add(r.InQueue())
@@ -179,7 +191,8 @@ func (c *census) down() (down []*Obstacle) {
 	return down
 }
 
-// unhealthy returns the machines of a group that others wait for because they are not healthy, and that have no slot.
+// unhealthy returns the machines of a group that count as down because their agents report that they are not healthy. It leaves out
+// the holders, which count anyway.
 func (c *census) unhealthy(group string) (found []*Obstacle) {
 	for i := range c.groups[group].Agents {
 		a := &c.groups[group].Agents[i]
@@ -188,7 +201,7 @@ func (c *census) unhealthy(group string) (found []*Obstacle) {
 		}
 
 		o := a.obstacle(Unhealthy)
-		o.Member = "" // the checks say nothing about the store; the rule for the quorum asks the member itself
+		o.Member = "" // failed health checks do not mean that its member of the store is down; the quorum rule asks the member
 		o.severity = max(health.MayServe, health.Verdict(a.Severity))
 		if !slices.ContainsFunc(c.holders, func(r Record) bool { return r.Identity().Is(o.Identity()) }) {
 			found = append(found, o)
@@ -197,7 +210,8 @@ func (c *census) unhealthy(group string) (found []*Obstacle) {
 	return found
 }
 
-// awaited returns the machines of a group that later stages wait for, by their statuses or, without one, by their entries.
+// awaited returns the machines of a group that later stages wait for. Obstacle.waits says for what: the machine's own reboot, its
+// health, or its soak. That follows from the machine's status or, if it has none, from its entry in the list.
 func (c *census) awaited(group string) (found []*Obstacle) {
 	for i := range c.groups[group].Agents {
 		a := &c.groups[group].Agents[i]
@@ -213,6 +227,8 @@ func (c *census) awaited(group string) (found []*Obstacle) {
 		found = append(found, o)
 	}
 
+	// The lost machines have no status, and were healthy and wanted no reboot when they last reported. They hold up later stages
+	// only if they have rebooted or updated recently. [hearing.checkSoak] relies on their order: the most recent change first.
 	var lost []*Obstacle
 	for _, a := range c.unheard[group] {
 		o := a.Obstacle()
@@ -222,10 +238,11 @@ func (c *census) awaited(group string) (found []*Obstacle) {
 			found = append(found, o)
 		}
 	}
-	slices.SortStableFunc(lost, func(a, b *Obstacle) int { return b.changed.Compare(a.changed) }) // checkSoak relies on that
+	slices.SortStableFunc(lost, func(a, b *Obstacle) int { return b.changed.Compare(a.changed) })
 	return append(found, lost...)
 }
 
+// obstacle returns the machine that has reported s as an obstacle.
 func (s *Status) obstacle(cause Cause) *Obstacle {
 	entry := Machine{}.after(s)
 	o := entry.obstacle(cause)

@@ -15,8 +15,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
-// A reboot must not take down more voters of the store than it can spare. So the store records which machine runs each member,
-// and a grant counts the slots of those machines.
+// Machines of the fleet may themselves run members of the store, and reboots must not take down more voting members than the store
+// can spare. So the store records which machine runs each member, as a [MemberClaim]. From the claims, requests and slots get their
+// field Member, by which [hearing.checkMembers] keeps two members from being down at once.
 
 const (
 	memberClaims   = "/slots/members/"
@@ -46,7 +47,8 @@ type MemberClaim struct {
 	Source    ClaimSource `json:"source"`
 }
 
-// IsOf reports whether the claim names the machine of a record. The record may have the ID that Zincati derives from the claimed one.
+// IsOf reports whether the claim names the machine of a request. Zincati, a FleetLock client, does not send the machine id but an
+// id derived from it, which matches too.
 func (c *MemberClaim) IsOf(r *Request) bool {
 	if c.Machine == "" {
 		return false
@@ -91,8 +93,8 @@ func (s *Scope) ChangeMemberClaims(ctx context.Context, remove, add []MemberClai
 	return s.begin(ctx, "change the claims of members").change(func() ([]clientv3.Op, error) { return ops, nil })
 }
 
-// RequireMemberClaims sets whether a machine that may run a voter without a claim must wait. Agents and commands apply that,
-// because a grant does not know the voters.
+// RequireMemberClaims sets whether every voter of the store needs a claim. If so, a machine must wait while it may be the one that
+// runs an unclaimed voter. Agents and commands enforce that, because a grant does not know the voters.
 func (s *Scope) RequireMemberClaims(ctx context.Context, areRequired bool) error {
 	op := clientv3.OpDelete(s.prefix + claimsRequired)
 	if areRequired {
@@ -114,6 +116,7 @@ func (s *Scope) getClaims() clientv3.Op {
 	return clientv3.OpGet(s.prefix+memberClaims, clientv3.WithPrefix())
 }
 
+// addClaim decodes a claim into s. path is its key without the prefix.
 func (s *Snapshot) addClaim(path string, kv *mvccpb.KeyValue) *DamagedError {
 	var c MemberClaim
 	if err := json.Unmarshal(kv.Value, &c); err != nil {
@@ -126,8 +129,8 @@ func (s *Snapshot) addClaim(path string, kv *mvccpb.KeyValue) *DamagedError {
 	return nil
 }
 
-// applyClaims names the members of holders and waiters that did not know theirs: the claim came later, or an earlier release
-// wrote the record.
+// applyClaims fills in Member for the holders and the queue of a group. A stored record lacks it if the claim was made later, or if
+// an earlier release wrote the record.
 func (s *Snapshot) applyClaims(g *GroupView) {
 	for i := range g.Holders {
 		s.nameMember(&g.Holders[i].Request)
@@ -137,7 +140,8 @@ func (s *Snapshot) applyClaims(g *GroupView) {
 	}
 }
 
-// nameMember sets r.Member from the claims, unless it is set. A restart knows by itself whether its unit runs the member.
+// nameMember sets r.Member from the claims, unless it is set. It ignores learners, which do not vote. It also leaves restarts
+// alone: a restart takes a member down only if its unit runs that member, and then its request says so already.
 func (s *Snapshot) nameMember(r *Request) {
 	for _, c := range s.claims {
 		if c.IsOf(r) && !c.IsLearner && !r.isRestart() {

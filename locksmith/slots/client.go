@@ -46,8 +46,8 @@ type ClientConfig struct {
 	LogsInLater bool
 }
 
-// NewClient returns a client that notices dead members and switches to others.
-// It connects on first use; with a username it authenticates at once.
+// NewClient returns a client that notices dead members and switches to others. It connects on first use. With a username it
+// authenticates at once, unless LogsInLater is set.
 func NewClient(c ClientConfig) (*clientv3.Client, error) {
 	config, err := c.configure()
 	if err != nil {
@@ -92,8 +92,12 @@ func (c *ClientConfig) TLS() (*tls.Config, error) {
 	return config.TLS, err
 }
 
-// lateLogin skips the login of etcd's client when that is created. Then it refuses requests as the store does those without a
-// token, and so makes the client log in. The store itself might take them for those of a certificate's user.
+// lateLogin is the gRPC interceptor for ClientConfig.LogsInLater. etcd's client logs in when it is created, and again whenever the
+// store says that a request lacks a token. lateLogin skips the first login. Until a real one has succeeded, it answers all other
+// requests itself with that error, which makes the client log in. It cannot leave that answer to the store, which might accept a
+// request without a token as one of the user in the client's certificate.
+//
+// isOpen is set once the client has been created, and isDone once it has logged in.
 type lateLogin struct{ isOpen, isDone atomic.Bool }
 
 func (l *lateLogin) intercept(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {

@@ -7,7 +7,9 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 )
 
-// The machines that are down are counted once for a whole queue, so that the limits take the same time for each machine in it.
+// This file counts the machines that are down, each an [Obstacle], for the limits (limits.go) and other rules. They are counted
+// once for a whole queue, and not again for each machine in it. The types build on each other: a tally is a list of machines, a
+// usage has the tallies of one group or of the cluster, and downCounts has all usages.
 
 // nameList has the names of machines. Its text shows the first few.
 type nameList []string
@@ -16,11 +18,11 @@ const maxNamesShown = 5
 
 func (c nameList) String() string { return line.Few(c, ", ", maxNamesShown) }
 
-// tally has some machines, and what a refusal says about them.
+// tally is a list of machines, with what a refusal needs to name them.
 type tally struct {
 	machines       []*Obstacle
 	names          nameList
-	toForget       *Obstacle // see [likelierGone]
+	toForget       *Obstacle // the one that the refusal advises to forget, or nil: see [likelierGone]
 	hasDefaultLock bool      // one of them is a default lock that counts in another group too
 }
 
@@ -62,7 +64,8 @@ func (u *usage) add(o *Obstacle) {
 	u.byID[o.ID] = append(u.byID[o.ID], o)
 }
 
-// without returns the usage of the other machines. One that is down already, for another cause, does not stand in its own way.
+// without returns the usage without the machine of want, so that a machine that is down already, for example because it is
+// unhealthy, does not stand in its own way. A slot or a request that it has in want's own group still counts.
 func (u *usage) without(want *Request) *usage {
 	isOwn := func(o *Obstacle) bool {
 		isOtherCause := o.request == nil || o.Group != want.Group
@@ -102,10 +105,13 @@ type downCounts struct {
 	members []*Obstacle          // those that run a member of the store
 	slots   map[string][]*Record // by machine id
 
-	// views has what counts for a machine whose own checks keep failing, by the severity of that: see [Obstacle.isPassedBy].
+	// views has the counts as a machine sees them whose own health checks keep failing, by its severity. Such a machine need not
+	// wait for certain other unhealthy ones, so its view leaves them out: see [Obstacle.isPassedBy].
 	views map[health.Verdict]*downCounts
 }
 
+// newDownCounts counts all machines that are down, and adds a view for each severity among them. The severity says how broken a
+// machine is. It ranges from health.MayServe (the checks pass, or have only just begun to fail) to health.Down.
 func newDownCounts(down []*Obstacle) *downCounts {
 	c := countAllBut(down, health.MayServe)
 	c.views = map[health.Verdict]*downCounts{}
@@ -117,7 +123,7 @@ func newDownCounts(down []*Obstacle) *downCounts {
 	return c
 }
 
-// countAllBut leaves out the machines that one with this severity may pass.
+// countAllBut counts the machines that are down, except those that a machine with this severity need not wait for.
 func countAllBut(down []*Obstacle, severity health.Verdict) *downCounts {
 	c := &downCounts{groups: map[string]*usage{}, slots: map[string][]*Record{}}
 	for _, o := range down {
@@ -142,6 +148,7 @@ func (o *Obstacle) isPassedBy(severity health.Verdict) bool {
 	return o.severity != health.MayServe && o.severity <= severity
 }
 
+// of returns the usage of a group or, with "", of the cluster.
 func (c *downCounts) of(group string) *usage {
 	if c.groups[group] == nil {
 		c.groups[group] = newUsage()
@@ -149,6 +156,7 @@ func (c *downCounts) of(group string) *usage {
 	return c.groups[group]
 }
 
+// add counts a machine in the cluster and in its group. A restart or a default lock also counts in the group of its machine.
 func (c *downCounts) add(o *Obstacle) {
 	groups := []string{"", o.Group}
 	if o.request != nil {
@@ -166,8 +174,9 @@ func (c *downCounts) add(o *Obstacle) {
 	}
 }
 
-// addGoing counts a machine of the queue that may go now. A failing machine further back waits for it only if it fails too.
-// A healthy one has left room for that machine, because it counts it as down.
+// addGoing counts a machine of the queue that may go now as down, for the machines behind it. It is added to the views only if its
+// own checks keep failing. A healthy machine need not hold up the failing ones: it has counted them as down, and so has left room
+// for them.
 func (c *downCounts) addGoing(o *Obstacle) {
 	c.add(o)
 	if c.viewFor(o.request) == c {
@@ -178,7 +187,8 @@ func (c *downCounts) addGoing(o *Obstacle) {
 	}
 }
 
-// viewFor returns the machines that count as down for one request.
+// viewFor returns the counts that apply to one request: the view for its machine's severity if its checks keep failing, and
+// otherwise c.
 func (c *downCounts) viewFor(want *Request) *downCounts {
 	for _, own := range c.of("").byID[want.ID] {
 		if own.severity != health.MayServe && own.Identity().Is(want.Identity()) {

@@ -10,10 +10,11 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
-// By default, a machine that does not come back keeps its slot. The dead-holder policy of its group can release the slot after
-// some time. Nobody polls for that: the next machine that is refused applies the policy, or the monitor does for those on call.
+// By default, a machine that does not come back keeps its slot. The dead-holder policy of its group can release the slot after some
+// time: ReleaseAfter does so even if the machine runs, and ReleaseIfAbsent only if its agent is gone. No timer does that. The next
+// machine that is refused a slot applies the policy, and so does the monitor while machines wait in the queue.
 
-// isDead reports whether the policy ends a slot now, unless it sparesLiveAgent.
+// isDead reports whether the policy's time for a slot has run out. The slot may still be kept: see sparesLiveAgent.
 func (p *Policy) isDead(r Record, now time.Time) bool {
 	// These slots are kept so that somebody examines them.
 	if r.Failed != "" || r.Phase == Updating || r.TakenBy == TakenByOperator {
@@ -23,7 +24,9 @@ func (p *Policy) isDead(r Record, now time.Time) bool {
 	since := r.PhaseSince
 	switch p.DeadHolder {
 	case ReleaseAfter:
-		if r.Phase != Rebooting { // further drains gain no time, but a reboot gets all of it
+		// After a drain was undone, the time counts from then, so that a machine cannot keep its slot by draining again and again.
+		// Only a machine that does reboot gets the whole time anew.
+		if r.Phase != Rebooting {
 			since = cmp.Or(r.Undone, since)
 		}
 	case ReleaseIfAbsent:
@@ -36,8 +39,9 @@ func (p *Policy) isDead(r Record, now time.Time) bool {
 	return !now.Before(since.Add(time.Duration(p.DeadAfterSeconds) * time.Second))
 }
 
-// sparesLiveAgent reports whether a slot for which isDead holds stays with a machine whose agent responds. One that is being
-// checked always does: its agent would take the end of the slot for an operator's order to accept what is broken.
+// sparesLiveAgent reports whether a slot whose time has run out is kept as long as the machine's agent responds. Under any policy,
+// that is so while the machine checks its health after its return. Its agent would mistake the release of the slot for an
+// operator's order to accept the machine although it is broken.
 func (p *Policy) sparesLiveAgent(r Record) bool {
 	return p.DeadHolder == ReleaseIfAbsent || r.isReturning()
 }
@@ -51,7 +55,8 @@ func (g *Group) releaseDead(t *operation, s *Snapshot, now time.Time) ([]clientv
 		}
 
 		if view.Policy.sparesLiveAgent(r) {
-			// Another operation reads it, because a transaction cannot have a condition on every agent.
+			// Read the agent's status in a separate operation. Each key that t reads becomes a condition of its commit, and a
+			// transaction has no room for a condition on every holder's agent. Only the chosen holder gets one, below.
 			agent, err := g.begin(t.ctx, t.what).get(g.agentKey(r.ID))
 			if err != nil {
 				return nil, err
@@ -68,7 +73,8 @@ func (g *Group) releaseDead(t *operation, s *Snapshot, now time.Time) ([]clientv
 	return nil, nil
 }
 
-// endsDead returns the writes that release a dead slot. They count a failed return, unless the machine is known to be up.
+// endsDead returns the writes that release a dead slot. They count a failed return in the standing, unless the holder is a
+// FleetLock client that is still asking, and so is known to be up.
 func (g *Group) endsDead(t *operation, r Record, policy Policy, now time.Time) ([]clientv3.Op, error) {
 	since, by := human.Time(r.PhaseSince.UTC()), string(policy.DeadHolder)
 	if r.IsStillAsking(now) {
@@ -82,7 +88,8 @@ func (g *Group) endsDead(t *operation, r Record, policy Policy, now time.Time) (
 		why = fmt.Sprintf("%s has held its slot for too long: %s since %s", r.Name(), r.Phase, since)
 	}
 
-	// The snapshot has the times of the standing by this machine's clock, and those must not be written back.
+	// Read the standing again. In the caller's snapshot its times are converted to this machine's clock, and must not be written
+	// back.
 	terms, err := t.readTerms()
 	if err != nil {
 		return nil, err

@@ -14,7 +14,7 @@ import (
 // This file turns the keys of the store into a [Snapshot]. A value that cannot be read does not fail the read. It goes into
 // Snapshot.Damaged, and [Snapshot.Stops] says whether that blocks grants.
 
-// add adds the values of some answers, and returns s.
+// add decodes the keys in some answers of the store into s, and returns s. prefix is the prefix of all keys.
 func (s *Snapshot) add(prefix string, answers ...*pb.RangeResponse) *Snapshot {
 	for _, answer := range answers {
 		for _, kv := range answer.Kvs {
@@ -24,7 +24,8 @@ func (s *Snapshot) add(prefix string, answers ...*pb.RangeResponse) *Snapshot {
 		}
 	}
 
-	// CoreOS's clients search the holders by bisection. Their keys are escaped, and so in another order.
+	// Sort the holders by id, because CoreOS's clients search them by bisection. The store returns them in the order of their
+	// escaped keys, which can differ.
 	for _, g := range s.Groups {
 		slices.SortFunc(g.Holders, func(a, b Record) int { return cmp.Compare(a.ID, b.ID) })
 		slices.SortStableFunc(g.Queue, CompareInQueue)
@@ -33,7 +34,8 @@ func (s *Snapshot) add(prefix string, answers ...*pb.RangeResponse) *Snapshot {
 	return s
 }
 
-// The parts of the key space that a snapshot can have. One that begins with another comes before it.
+// These are the parts of the key space that a snapshot can have, as key prefixes; the package comment shows their layout. addValue
+// takes the first one that matches, so a part that lies within another must come before it.
 var (
 	partsOfTerms = []string{ignoreMissing, rolloutsOnly, missingPolicies, schedules, termsOfCluster, termsOfGroups}
 	allParts     = slices.Concat(partsOfTerms, []string{holders, queues, agents, histories, entries, missingMarks})
@@ -55,10 +57,11 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 		return damaged(kv, err)
 	case part == termsOfCluster:
 		group = ""
-	case group == "" && isTerms: // it would pass for the cluster, whose terms machines may not write
+	case group == "" && isTerms: // the name "" stands for the cluster, whose terms machines must not be able to write
 		return damaged(kv, errors.New("the key names no group"))
 	}
 
+	// s.modified becomes the index of the v2 semaphore. Events of the history are read only to raise it.
 	switch part {
 	case termsOfCluster, termsOfGroups:
 		s.modified = max(s.modified, kv.ModRevision)
@@ -95,6 +98,7 @@ func (s *Snapshot) addValue(path string, kv *mvccpb.KeyValue) *DamagedError {
 	return damage
 }
 
+// addHolder adds a slot. A stand-in is kept apart from the holders, so that its restart does not count twice.
 func (g *GroupView) addHolder(kv *mvccpb.KeyValue) error {
 	switch r, err := decodeRecord(kv, holderGroupAt); {
 	case err != nil:
@@ -125,7 +129,8 @@ func (g *GroupView) addStatus(group string, kv *mvccpb.KeyValue) error {
 	return err
 }
 
-// addEntry also adds a machine whose value is damaged, if its key names it. So does addMark.
+// addEntry adds a machine of the list. If the value is damaged but the key names a machine, it adds that machine and also returns
+// the error. decodeListed sets modified only if the key is valid.
 func (g *GroupView) addEntry(path string, kv *mvccpb.KeyValue) error {
 	var m Machine
 	err := decodeListed(kv, path, &m, &m)
@@ -135,6 +140,7 @@ func (g *GroupView) addEntry(path string, kv *mvccpb.KeyValue) error {
 	return err
 }
 
+// addMark adds the monitor's mark that a machine is missing. It treats damage as addEntry does.
 func (g *GroupView) addMark(path string, kv *mvccpb.KeyValue) error {
 	var mark missingMark
 	err := decodeListed(kv, path, &mark, &mark.Machine)

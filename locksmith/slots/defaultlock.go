@@ -11,9 +11,12 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
-// The locksmithctl of CoreOS locks in DefaultGroup, whatever group the machine is in. So do earlier releases, and scripts that share
-// one lock across groups. The machine is down all the same, so such a default lock also counts in the group that lists its
-// machine ID. The record does not name that group: each reader finds it in the list, which outlasts the machine's agent.
+// The locksmithctl of CoreOS takes its lock in DefaultGroup, whatever group the machine is in. So do earlier releases, and scripts
+// that share one lock across groups. The machine is down all the same, so such a default lock also counts in the machine's own
+// group. For example, a default lock of web-1 takes a slot of the group "default" and one of the group "web".
+//
+// The stored record does not name the machine's group. So whoever reads it looks up the machine ID in the list of machines, which
+// outlasts the machine's agent, and attaches the result to the request as its listing.
 
 // IsDefaultLock reports whether r is a slot of [DefaultGroup] that a lock command has taken, ours or that of CoreOS.
 func (r *Request) IsDefaultLock() bool {
@@ -31,7 +34,8 @@ func (r *Request) IsOfGroup(group string) bool {
 	return cmp.Or(r.Home, r.Group) == group
 }
 
-// listing is what the list says about the machine of a default lock, if another group has that machine.
+// listing is what the list says about the machine of a default lock. A lock has none if its machine is not listed, or only in
+// DefaultGroup.
 type listing struct {
 	groups   []string // sorted. Clones may be in several, and the lock counts in each of them
 	hostname string   // "" if the lock may be that of several clones
@@ -45,7 +49,8 @@ func (r *Request) otherGroups() []string {
 	return slices.DeleteFunc(slices.Clone(r.listing.groups), func(group string) bool { return group == r.Group })
 }
 
-// attachListings completes the default locks among some requests from the entries that s has.
+// attachListings sets the listing of each default lock among some requests. It looks the machines up in the entries that
+// locateLocks has read for that purpose or, without those, in the snapshot's list.
 func (s *Snapshot) attachListings(requests []*Request) {
 	locks := slices.DeleteFunc(slices.Clone(requests), func(r *Request) bool { return !r.IsDefaultLock() })
 	if len(locks) == 0 {
@@ -71,8 +76,8 @@ func (s *Snapshot) attachListings(requests []*Request) {
 	}
 }
 
-// attachListing completes a default lock from the entries with its machine ID. The host name only chooses among clones, so the
-// lock still counts after its machine was renamed.
+// attachListing sets the listing of a default lock, given the entries with its machine ID. If some of them match the lock's host
+// name, the others are clones and are left out. If none does, all are used, so the lock still counts after its machine was renamed.
 func (r *Request) attachListing(entries []Machine) {
 	isClone := func(m Machine) bool { return !MayBeSameHost(m.Hostname, r.Hostname) }
 	if named := slices.DeleteFunc(slices.Clone(entries), isClone); len(named) > 0 {
@@ -88,14 +93,15 @@ func (r *Request) attachListing(entries []Machine) {
 		groups[m.Group] = true
 	}
 	r.listing = &listing{groups: slices.Sorted(maps.Keys(groups))}
-	if len(entries) == 1 { // the v2 API tells only the ID
+	if len(entries) == 1 { // the machine is certain, so fill in what a lock through the v2 API lacks: it has only the ID
 		r.listing.hostname = entries[0].Hostname
 		r.Hostname, r.Zone = cmp.Or(r.Hostname, entries[0].Hostname), cmp.Or(r.Zone, entries[0].Zone)
 	}
 }
 
-// locateLocks adds to s the entries of the machines that hold a default lock or ask for one, and the terms of the groups of the
-// latter. Without such a machine it sends no request.
+// locateLocks finds out in which groups the default locks count, without reading the whole list. It adds to s the entries of the
+// machines that hold a default lock or ask for one (l.asking). For those that ask, it also adds the terms of their groups. If there
+// is no default lock, it reads nothing.
 func (l *loader) locateLocks(t *operation, s *Snapshot) error {
 	t = l.uncompared(t)
 	var ids []string
@@ -108,7 +114,8 @@ func (l *loader) locateLocks(t *operation, s *Snapshot) error {
 		return nil
 	}
 
-	// Most requests depend only on the locks of their own group's machines.
+	// Most requests depend only on the locks of their own group's machines, so look there first. The other groups are searched only
+	// if this one has such a machine, if the request itself counts in another group, or if the cluster has limits (s.Policy).
 	found, err := t.readEntries([]string{l.group.group}, ids)
 	if err != nil {
 		return err
@@ -119,7 +126,7 @@ func (l *loader) locateLocks(t *operation, s *Snapshot) error {
 		all, err := t.readEntriesOfAllGroups(ids)
 		if err == nil {
 			found = all
-		} else if !storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a user may have only its own group
+		} else if !storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a user may be allowed to read only its own group
 			return err
 		}
 	}
@@ -141,7 +148,8 @@ func (t *operation) readOtherTerms(s *Snapshot, locks []Request) error {
 	}
 	slices.Sort(groups)
 
-	// The index of a semaphore must not depend on these groups: its clients have read it without them.
+	// s.modified is the index of the v2 semaphore, and reading more terms may raise it. It is restored below, because the
+	// semaphore's clients compare it with an index that was read without these groups.
 	index := s.modified
 	for _, name := range slices.Compact(groups) {
 		if err := t.readInto(s, t.sibling(name).gets()...); err != nil {
@@ -155,7 +163,8 @@ func (t *operation) readOtherTerms(s *Snapshot, locks []Request) error {
 	return nil
 }
 
-// readEntriesOfAllGroups returns the entries with these machine IDs, and others too if the groups are too many to visit.
+// readEntriesOfAllGroups returns the entries with these machine IDs. If there are too many groups to ask each one, it returns the
+// whole list.
 func (t *operation) readEntriesOfAllGroups(ids []string) ([]Machine, error) {
 	groups, isAll, err := t.listGroups(maxGroupsVisited, entries)
 	if err != nil {

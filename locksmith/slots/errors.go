@@ -16,7 +16,7 @@ var (
 	ErrFull      = errors.New("every slot is taken")         // matches a [RefusedError] of the kind [RefusedFull]
 	ErrNotHeld   = errors.New("slot is not held")            // by the caller
 	ErrNotQueued = errors.New("machine is not in the queue") // another client may have removed it
-	ErrPhase     = errors.New("invalid phase change")        // the next phase must not follow the recorded one
+	ErrPhase     = errors.New("invalid phase change")        // the new phase cannot follow the recorded one
 	ErrMax       = errors.New("limit is out of range")       // it must be from 0 to MaxSlots
 	ErrName      = errors.New("invalid name")                // of a group or a machine
 
@@ -30,7 +30,7 @@ type DamagedError struct {
 	Group string `json:"group,omitempty"` // group of the key, if it has one
 	ID    string `json:"id,omitempty"`    // machine id, if the key is a holder's
 	Why   string `json:"why"`
-	terms bool   // the key is the policy or the standing of the group
+	terms bool   // the key is a part of the terms of the group or of the cluster
 
 	modified int64 // mod revision of the key
 }
@@ -45,7 +45,8 @@ func UnlessEnded(err error) error {
 	return err
 }
 
-// withNeededRole adds to the store's refusal of some operations which role permits them.
+// withNeededRole adds to the store's "permission denied" for some operations the role that the user needs. That is the operator's
+// role if one of them writes a key that only operators may write. Package reserved says who may write which keys.
 func withNeededRole(refusal error, prefix string, ops []clientv3.Op) error {
 	table := reserved.Table(prefix)
 	roles := reserved.RoleReboots + " or " + reserved.RoleOperator

@@ -12,10 +12,10 @@ type Facts struct {
 	Down    []*Obstacle // the machines of all groups that the limits count
 	Awaited []*Obstacle // further machines that later stages wait for
 
-	name     string // of the group
-	canaries canaries
-	damage   *DamagedError
-	isStale  bool // the store was away a moment ago, so the statuses may be out of date
+	name     string        // of the group
+	canaries canaries      // the kernels that the group's stages run
+	damage   *DamagedError // an unreadable key that blocks all grants in the group, or nil
+	isStale  bool          // the store was away a moment ago, so the statuses may be out of date
 }
 
 // Rules are the terms of a group and of the cluster.
@@ -26,7 +26,7 @@ type Rules struct {
 	Standing        Standing
 	Schedule        Schedule
 
-	homes map[string]*GroupView // a restart and a default lock also obey the group of their machine
+	homes map[string]*GroupView // all groups, by name: a restart and a default lock also obey the terms of their machine's group
 }
 
 // Rules returns the terms that apply to the slots of a group.
@@ -59,13 +59,14 @@ func (f *Facts) Without(isGone func(*Obstacle) bool) *Facts {
 	return &rest
 }
 
-// AssumeReturn changes the facts as the healthy return of a machine of the group would. That begins the soak of its stage.
-// Nobody knows yet which kernel it will run, so it is assumed to be the one that later stages need.
+// AssumeReturn changes the facts as if a machine of this stage had just returned healthy, which begins the soak of the stage.
+// Nobody knows yet which kernel that machine will run. So the stage's canaries are dropped, and its kernels hold up no later stage.
 func (f *Facts) AssumeReturn(stage int, now time.Time) {
 	f.Standing = f.Standing.Succeed(stage, now)
 	f.canaries = slices.DeleteFunc(slices.Clone(f.canaries), func(c canary) bool { return c.Stage == stage })
 }
 
+// termsOf returns the terms of any group. They are empty if the group is unknown.
 func (r *Rules) termsOf(group string) namedTerms {
 	if g := r.homes[group]; g != nil {
 		return namedTerms{group, &g.Terms}

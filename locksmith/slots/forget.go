@@ -9,8 +9,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A machine that was retired looks like one that has crashed, so others wait for it. To forget it ends that wait. An operator
-// can do so, and so can the monitor if the group's policy allows it.
+// A machine that was retired looks like one that has crashed, so it counts as down and others wait for it. Forgetting the machine
+// ends that wait. An operator can do that, and so can the monitor if the group's policy allows it.
 
 // Forget removes a machine of [Snapshot.Absent] from the list. Its agent lists it again if it returns. An unhealthy machine
 // stays listed, but nobody waits for it until it has recovered. Forget returns [ErrNotMissing] for any other machine that is
@@ -24,7 +24,7 @@ func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now ti
 		if err != nil {
 			return nil, err
 		}
-		if t.ambiguous != nil && k.entry.modified == 0 { // an earlier commit took place
+		if t.ambiguous != nil && k.entry.modified == 0 { // the entry is gone, so an earlier commit that got no answer has taken place
 			return nil, nil
 		}
 
@@ -41,8 +41,9 @@ func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now ti
 	})
 }
 
-// forgetsUnhealthy returns the writes after which nobody waits for an unhealthy machine. Its entry keeps that fact through a
-// restart of its agent, and each report copies it to the status.
+// forgetsUnhealthy returns the writes after which nobody waits for an unhealthy machine. They set Forgotten in its status and in
+// its entry, and update its presence key, all under the lease that the status has. The entry keeps the flag through a restart of
+// the agent, and each later report copies it to the status.
 func (g *Group) forgetsUnhealthy(k *machineKeys, s *Status, lease clientv3.LeaseID) []clientv3.Op {
 	entry := k.entry.after(s)
 	entry.Forgotten = true
@@ -50,7 +51,7 @@ func (g *Group) forgetsUnhealthy(k *machineKeys, s *Status, lease clientv3.Lease
 	return append(g.putStatus(k, lease, s), g.putPresence(s, lease), putJSON(g.entryKey(&entry), entry))
 }
 
-// whyNotForget returns why the keys do not show the machine as absent, or "".
+// whyNotForget returns why m cannot be removed from the list, given its current keys, or "" if it can.
 func (k *machineKeys) whyNotForget(m *Machine) string {
 	switch {
 	case k.status(m) != nil:
@@ -69,7 +70,8 @@ func (g *Group) forgets(t *operation, m *Machine, by, reason string, now time.Ti
 	return append(ops, clientv3.OpDelete(g.entryKey(m)), clientv3.OpDelete(g.markKey(m))), err
 }
 
-// noteForgotten returns the write of the history. It also writes the standing as it is, which wakes the queue.
+// noteForgotten returns the write of the event for the history. It also writes the standing again, unchanged: waiting machines
+// watch that key, and so ask again for their slots.
 func (g *Group) noteForgotten(t *operation, m *Machine, by, reason string, now time.Time) ([]clientv3.Op, error) {
 	standing, err := t.get(g.standingKey())
 	return []clientv3.Op{

@@ -12,8 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Each group, and the cluster, has a history of its last events. It is for operators and forecasts. It also shows whether a grant
-// has ended, or was lost by a restore.
+// Each group, and the cluster, has a history of its last events. Operators read it, and forecasts are based on it. It also tells an
+// agent whether its slot was released, or was lost by a restore of the store: see [Group.KnowsGrant].
 
 // Kind is the type of an [Event].
 type Kind string
@@ -54,7 +54,7 @@ type Event struct {
 }
 
 const (
-	keptEvents = 1000 // of a history, after each release
+	keptEvents = 1000 // events that remain when a history is trimmed, as it is after each release of a slot
 	maxTrimmed = 100  // events that one trim deletes at most: an etcd transaction can have 128 operations
 	// clusterHistory replaces the group name in the keys of events of the whole
 	// cluster. No escaped group name has this form.
@@ -65,12 +65,14 @@ func (s *Scope) historyPrefix() string {
 	return s.prefix + histories + cmp.Or(url.QueryEscape(s.group), clusterHistory) + "/"
 }
 
-// putEvent returns the write of an event. The time in the key does not order the history.
+// putEvent returns the write of an event. The time in its key is by the writer's clock, so readers order events by revision
+// instead.
 func (s *Scope) putEvent(e Event) clientv3.Op {
 	e.Group = s.group
 	return putJSON(fmt.Sprintf("%s%016x-%s-%s", s.historyPrefix(), e.Time.UnixNano(), e.Kind, url.QueryEscape(e.ID)), e)
 }
 
+// putRecordEvent returns the write of an event about the slot r.
 func (s *Scope) putRecordEvent(r Record, kind Kind, by, reason string, now time.Time) clientv3.Op {
 	return s.putEvent(Event{
 		Time: now, Kind: kind, ID: r.ID, Hostname: r.Hostname, BootID: r.BootID, By: by, Reason: reason, Fence: r.Fence,
@@ -78,6 +80,7 @@ func (s *Scope) putRecordEvent(r Record, kind Kind, by, reason string, now time.
 	})
 }
 
+// newest returns the read of the last n events, newest first.
 func (s *Scope) newest(n int64, opts ...clientv3.OpOption) clientv3.Op {
 	return clientv3.OpGet(s.historyPrefix(), append(opts, clientv3.WithPrefix(),
 		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortDescend), clientv3.WithLimit(n))...)
@@ -112,7 +115,7 @@ func (s *Scope) GroupsInHistory(ctx context.Context) ([]string, error) {
 	return groups, err
 }
 
-// changeAndTrim is change for a write that adds an event. Afterwards it trims the history.
+// changeAndTrim is [operation.change] for a write that adds an event. If it has written, it then trims the history.
 func (t *operation) changeAndTrim(decide func() ([]clientv3.Op, error)) error {
 	err := t.change(decide)
 	if t.wrote != 0 {
@@ -121,7 +124,8 @@ func (t *operation) changeAndTrim(decide func() ([]clientv3.Op, error)) error {
 	return err
 }
 
-// trim deletes the oldest events above keptEvents. After an error, the next call does it.
+// trim deletes the oldest events above keptEvents. It first reads only a few, which is usually enough. Errors are ignored, because
+// the next trim catches up.
 func (t *operation) trim() {
 	const usualExcess = 10 // a reboot has four events
 	if excess := t.trimSome(usualExcess); excess > usualExcess {
@@ -129,7 +133,7 @@ func (t *operation) trim() {
 	}
 }
 
-// trimSome deletes at most limit events. It returns how many there were too many.
+// trimSome deletes at most limit of the oldest events. It returns by how many events the history exceeded keptEvents before that.
 func (t *operation) trimSome(limit int64) (excess int) {
 	resp, _, err := t.send(t.ctx, nil, clientv3.OpGet(t.historyPrefix(), clientv3.WithPrefix(), clientv3.WithKeysOnly(),
 		clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend), clientv3.WithLimit(limit)))

@@ -14,9 +14,12 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
+// An operator can put a machine on hold, so that it stays up. The holds of a group are stored in its [Schedule], and
+// [hearing.checkHolds] enforces them.
+
 // MachineHold keeps one machine from getting a slot for some time. Other machines pass it, but later stages wait for it.
 type MachineHold struct {
-	ID       string    `json:"id"`                 // it alone decides, so a new host name does not end the hold
+	ID       string    `json:"id"`                 // the hold is matched by this alone, so a new host name does not end it
 	Hostname string    `json:"hostname,omitempty"` // for operators
 	By       string    `json:"by"`
 	Reason   string    `json:"reason"`
@@ -31,7 +34,8 @@ func (h *MachineHold) String() string {
 	return fmt.Sprintf("on hold by %s until %s: %s", h.By, human.Time(h.Until.UTC()), h.Reason)
 }
 
-// covers reports whether the hold is for the machine that asks with an ID. Zincati asks with one that it derives from the machine's.
+// covers reports whether the hold is for the machine that asks with an ID. Zincati, a FleetLock client, asks with an ID that it
+// derives from the machine id. That one matches too if the hold has no host name.
 func (h *MachineHold) covers(id string) bool {
 	if h.ID == id {
 		return true

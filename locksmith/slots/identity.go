@@ -6,10 +6,11 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
-// A machine id alone does not name a machine: clones share it, and machines are renamed or moved. So whatever describes a machine
-// has an identity, and [machine.Identity.Is] compares two.
+// A machine id alone does not identify a machine: clones share it, and machines are renamed or moved to another group. So each type
+// that describes a machine has a method Identity, which returns its id, group, host name and boot ids as far as they are known.
+// [machine.Identity.Is] compares two identities. An empty group or host name matches any.
 
-// Identity returns the machine of the record. The group of a restart's machine is its Home.
+// Identity returns the machine of the request. For a restart, the machine's group is Home, and is unknown if Home is empty.
 func (r *Request) Identity() machine.Identity {
 	if r.listing != nil { // a default lock has no group, so that it matches its machine's other records in either group
 		return machine.Identity{ID: r.ID, Hostname: r.listing.hostname}
@@ -44,7 +45,8 @@ func MayBeSameHost(a, b string) bool {
 	return machine.Identity{Hostname: a}.Is(machine.Identity{Hostname: b})
 }
 
-// mayShareHost is [machine.Identity.Is] that trusts a host name more than a group, which a command may have been given wrongly.
+// mayShareHost reports whether r may be of the machine other. It is [machine.Identity.Is], except that it ignores the groups if
+// both have a host name, because a command may have been given the wrong group.
 func (r *Request) mayShareHost(other machine.Identity) bool {
 	i := r.Identity()
 	if r.Hostname != "" && other.Hostname != "" {

@@ -15,7 +15,7 @@ import (
 type MachineReads struct {
 	Slot   []clientv3.Op // its slot in the group
 	Terms  []clientv3.Op // the policy and the schedule
-	Status []clientv3.Op // what [Group.Report] compares
+	Status []clientv3.Op // what [Group.Report] compares: its status (a clone's has another key), its mark and its entry
 }
 
 // ReadsOf returns the reads for one machine.
@@ -33,7 +33,8 @@ func (g *Group) Poll(ctx context.Context, reads ...clientv3.Op) (*clientv3.TxnRe
 	return g.begin(ctx, "poll").fetch(reads...)
 }
 
-// MirrorSchedule returns a mirror whose revision changes with the windows and holds of the group. The caller stops it.
+// MirrorSchedule returns a local copy of the group's schedule key, which a watch keeps up to date. Its revision changes with the
+// windows and holds of the group. The caller stops it.
 func (g *Group) MirrorSchedule() *mirror.Mirror {
 	return mirror.New(mirror.Config{Store: g.client, Read: g.Poll, Keys: clientv3.OpGet(g.scheduleKey()), MaxAge: mirror.StandbyMaxAge})
 }

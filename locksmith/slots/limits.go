@@ -7,15 +7,20 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 )
 
-// The limits say how many machines may be down at once: in a group, in the cluster, and in the zones of either. Machines
-// without a zone share one zone without a name. A further machine that is down never ends a refusal.
+// The limits say how many machines may be down at once: in a group, in the cluster, and in the zones of either. Machines without a
+// zone share one zone without a name. If a limit refuses a request, it also does so when more machines are down.
+//
+// The checks here are rows of [ruleTable]. They take the machines that are down from a [downCounts], which has a [usage] for each
+// group and, under the name "", for the cluster.
 
 // checkLimits applies all limits to the machines that count as down.
 func (h *hearing) checkLimits() { h.applyLimits(h.counts) }
 
-// checkZeroLimits refuses only for a limit of 0. With that, an operator also stops the machines that have their slots.
+// checkZeroLimits applies the limits as if no machine were down, so that only a limit of 0 refuses. It runs just before a holder
+// goes down. Thus an operator who sets a limit to 0 also stops the machines that have their slots already.
 func (h *hearing) checkZeroLimits() { h.applyLimits(newDownCounts(nil)) }
 
+// applyLimits checks the limits of the slot's group, of the machine's group if that is another one, and of the cluster.
 func (h *hearing) applyLimits(counts *downCounts) {
 	own := h.groups[0]
 	inGroup, inCluster := counts.of(own.name).without(h.want), counts.of("").without(h.want)
@@ -58,7 +63,9 @@ func (h *hearing) checkGroupLimit(group namedTerms, down *usage, where string) {
 	h.addForAll(group, refused)
 }
 
-// checkZones applies the zone limits of a group or of the cluster. what names it in the sentence.
+// checkZones applies the two zone limits of a group or of the cluster: PerZone limits the machines that are down in one zone, and
+// Zones limits the zones that have a machine down. what names the group or the cluster in the refusal. Each refusal tells
+// [Turns.Admit], by alsoRefuses, which later requests of the queue it covers too.
 func (h *hearing) checkZones(terms namedTerms, down *usage, what string) {
 	policy, zone, home := &terms.Policy, h.want.Zone, h.want.Home
 	inZone, otherZones := down.zones[zone], len(down.zones)
@@ -90,7 +97,9 @@ func (h *hearing) checkZones(terms namedTerms, down *usage, what string) {
 	h.add(refused)
 }
 
-// judgeRoom checks that the limits still leave room for a machine that has its slot. severity is what its own checks show.
+// judgeRoom checks that the limits still leave room for a machine that has its slot: see [Slot.CheckLimits]. severity is how broken
+// the machine is by its own health checks. The slot itself does not count, nor do the holders that yield to it, nor the unhealthy
+// machines that it need not wait for.
 func (f *Facts) judgeRoom(slot *Record, severity health.Verdict, now time.Time) Verdict {
 	doesNotCount := func(o *Obstacle) bool {
 		if o.Slot != nil {
@@ -100,12 +109,13 @@ func (f *Facts) judgeRoom(slot *Record, severity health.Verdict, now time.Time) 
 	}
 	turns := f.Without(doesNotCount).Turns(now)
 
-	// A machine may have recovered since another slot of it has failed. A restart then takes it out of service again.
+	// A restart on a machine with a failed slot is normally a repair. But unless its checks find it down, the machine may have
+	// recovered since. The restart would then take it out of service again, and so must obey all limits.
 	hasFailed := func(own *Record) bool { return own.Failed != "" && own.Identity().Is(slot.Identity()) }
 	mayServe := severity != health.Down && slices.ContainsFunc(turns.down.slots[slot.ID], hasFailed)
 	isRepair := turns.down.isRepair(&slot.Request) && !mayServe
 
 	h := turns.hear(&slot.Request, isRepair)
-	h.counts = turns.down // severity has replaced what its status says
+	h.counts = turns.down // and not the view for the severity in its status: doesNotCount has applied the current one
 	return h.apply(recount)
 }

@@ -12,12 +12,15 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
-// loader reads the snapshot on which one request is decided. It decides nothing: it leaves out the machines that cannot
-// matter, and reads the whole list when in doubt. Only readBase is compared by the transaction that grants a slot.
+// loader reads the snapshot on which one request is decided, in steps: readBase, then addQueue and addList if they are needed. It
+// decides nothing. To keep a grant cheap in a large fleet, it reads only the exceptions from the list: the machines that are
+// absent, unhealthy or awaited (presence.go). When in doubt, it reads the whole list.
+//
+// Only the reads of readBase become conditions of the transaction that grants the slot.
 type loader struct {
 	group  *Group
-	asking []Request // several only through the v2 API. The loader adds what the store knows about their machines
-	stage  int       // the stages before this one matter
+	asking []Request // usually one; the v2 API can ask for several. The loader fills in their Member and listing
+	stage  int       // the machines of the stages before this one matter; 0 if the rules of the stages do not apply
 
 	wholeList *Snapshot // nil until it is needed. It is read once for all attempts
 }
@@ -33,10 +36,11 @@ func (g *Group) newLoader(want Request, on occasion) *loader {
 
 func (l *loader) want() *Request { return &l.asking[0] }
 
-// uncompared returns an operation whose reads are no conditions of the commit of t.
+// uncompared returns a separate operation, for reads that must not become conditions of the commit of t.
 func (l *loader) uncompared(t *operation) *operation { return l.group.begin(t.ctx, t.what) }
 
-// readBase reads the terms, the holders of all groups and the claims of members. It also executes further reads.
+// readBase reads the terms of the cluster, of the group and of the request's home, the holders of all groups, the claims of
+// members, and which groups count their missing machines. The reads in also are made at the same revision.
 func (l *loader) readBase(t *operation, also ...clientv3.Op) (*Snapshot, error) {
 	g, home := l.group, l.want().Home
 	also = append(also, g.getClaims(),
@@ -64,12 +68,14 @@ func (t *operation) requireCurrent(s *Snapshot) {
 	t.require(clientv3.Compare(clientv3.ModRevision(t.prefix+missingPolicies), "<", s.Revision+1).WithPrefix())
 }
 
-// afterGap is the time within which each agent reports again, or loses its status. A machine may be unable to report a failure
-// while the store is unreachable or full, and a restore brings back old reports. An agent whose report of a failure does not fit
-// into the store deletes its status, so that its machine counts as down.
+// afterGap is how long the statuses are distrusted after a gap, which is a time in which the store was unreachable or full, or a
+// restore. During a gap a machine may be unable to report a failure, and a restore brings back old reports. Within afterGap, each
+// agent reports again or loses its status. An agent whose report of a failure does not fit into the store deletes its status, so
+// that its machine counts as down.
 const afterGap = statusTTL + 10*time.Second
 
-// noteGap marks s as stale if this process has just seen such a gap, and the statuses of the machine's group count.
+// noteGap marks s as stale if this process has seen a gap within afterGap, and the machine's group counts absent and unhealthy
+// machines as down. [hearing.checkGap] then refuses the request.
 func (l *loader) noteGap(t *operation, s *Snapshot) error {
 	home := l.group.sibling(cmp.Or(l.want().Home, l.group.group))
 	if !s.terms(home.group).Policy.CountsMissing() || time.Since(l.group.continuity.GapEnd()).Abs() >= afterGap {
@@ -104,7 +110,7 @@ func (l *loader) addQueue(t *operation, s *Snapshot, part ...clientv3.Op) error 
 
 // addList adds the entries and the statuses of the machines that can matter to s.
 func (l *loader) addList(t *operation, s *Snapshot) error {
-	if s.isStale { // that refuses by itself, and would make a whole fleet read the whole list
+	if s.isStale { // the request is refused anyway, and after a gap every waiting machine would read the whole list
 		return nil
 	}
 	t = l.uncompared(t)
@@ -140,13 +146,14 @@ func (s *Snapshot) takeList(from *Snapshot) {
 	}
 }
 
-// readExceptions returns the part of the list that can matter. isAll is false unless counts of keys prove that it is complete.
+// readExceptions returns the part of the list that can matter: the absent, unhealthy and awaited machines of the groups concerned.
+// isAll is true only if counts of keys prove that none was left out. Otherwise the caller must read the whole list.
 func (l *loader) readExceptions(t *operation, s *Snapshot) (list *Snapshot, isAll bool, err error) {
 	own := l.group.group
 	asking := slices.Concat(l.asking, s.group(own).Queue)
 
-	// A machine that is down matters in each group in which one of these machines counts.
-	// The limits of the cluster, and the rule for members, reach into all groups.
+	// Find the groups concerned: each one in which a machine that asks, or one in the queue, would count as down. All groups are
+	// concerned if the cluster has limits (s.Policy), or if one of these machines runs a member of the store.
 	groups := map[string]bool{own: true}
 	for _, r := range asking {
 		groups[cmp.Or(r.Home, own)] = true

@@ -13,6 +13,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/machine"
 )
 
+// This file has the list of machines: its entries, the monitor's marks for missing machines, and how a [Status] that an agent
+// reports updates an entry. report.go, forget.go and missing.go commit these writes.
+
 // Machine is an entry in the list of a group's machines. It has no lease, so it outlasts a crash of its machine. Only
 // machines with an agent are listed. Clones that share a machine id have an entry each.
 type Machine struct {
@@ -28,7 +31,7 @@ type Machine struct {
 	Failed   bool   `json:"failed,omitempty"` // it is not healthy after its reboot
 
 	Unhealthy bool `json:"unhealthy,omitempty"` // as in its last status
-	Forgotten bool `json:"forgotten,omitempty"` // while it was unhealthy, and it has not recovered since
+	Forgotten bool `json:"forgotten,omitempty"` // an operator has forgotten it while it was unhealthy, and it has not recovered since
 
 	Distribution string `json:"distribution,omitempty"`
 	Kernel       string `json:"kernel,omitempty"`
@@ -46,8 +49,8 @@ type Machine struct {
 // Name returns the host name or, without one, the machine id.
 func (m *Machine) Name() string { return cmp.Or(m.Hostname, m.ID) }
 
-// Is reports whether s is the status with the key of this entry, given that both are of one group. A renamed machine has two
-// entries for a while: to compare machines, use [Machine.Identity].
+// Is reports whether s is the status of this entry: it has the same id and host name. Both must be of one group. A renamed machine
+// has two entries for a while, so use [Machine.Identity] to ask whether two values describe the same machine.
 func (m *Machine) Is(s *Status) bool {
 	return m.ID == s.ID && strings.EqualFold(m.Hostname, s.Hostname)
 }
@@ -60,12 +63,12 @@ func (m *Machine) Changed() time.Time {
 	return m.Rebooted
 }
 
-// path returns the end of the machine's keys.
+// path returns <group>/<id>/<host>, with which the keys of the machine's entry and mark end.
 func (m *Machine) path() string {
 	return url.QueryEscape(m.Group) + "/" + url.QueryEscape(m.ID) + "/" + url.QueryEscape(strings.ToLower(m.Hostname))
 }
 
-// after returns the entry as a status leaves it. Rebooted and Seen do not change.
+// after returns the entry updated with a status. Rebooted and Seen do not change: listAlive sets them.
 func (m Machine) after(s *Status) Machine {
 	if m.rebootedBy(s) {
 		m.KernelBefore, m.OSBefore = m.Kernel, m.OS
@@ -98,11 +101,12 @@ func (m *Machine) recoveredBy(s *Status) bool { return m.Unhealthy && !s.Unhealt
 // at which the machine was last seen.
 type missingMark struct {
 	Machine
-	ObservedSeconds int64 `json:"observed_seconds,omitempty"` // for which monitors have seen it missing, at least
+	ObservedSeconds int64 `json:"observed_seconds,omitempty"` // for how long monitors have seen it missing, at least
 }
 
-// decodeListed reads an entry or a mark into value, of which m is a part. The key names the machine, also if the value is
-// damaged: so it still counts, and can be forgotten.
+// decodeListed decodes an entry or a mark into value. m points to the Machine within value, and path is the end of the key, as
+// [Machine.path] returns it. The group, id and host name are taken from the key. So a machine whose value is damaged still counts,
+// and can be forgotten.
 func decodeListed(kv *mvccpb.KeyValue, path string, value any, m *Machine) error {
 	parts := strings.Split(path, "/")
 	for i, part := range parts {
@@ -124,10 +128,12 @@ func decodeListed(kv *mvccpb.KeyValue, path string, value any, m *Machine) error
 
 // machineKeys is what the store has about one machine. Each key is nil if it does not exist.
 type machineKeys struct {
-	first, second *mvccpb.KeyValue // statuses with its id: see [Group.Report]
-	holder        *mvccpb.KeyValue
-	mark          *mvccpb.KeyValue
-	entry         Machine // zero if the machine is not listed
+	// A status can be under two keys. first is the usual one, which is named by the machine id alone, and may have the status of a
+	// clone. second also has the host name. A machine uses it while a clone occupies the first: see [Group.Report].
+	first, second *mvccpb.KeyValue
+	holder        *mvccpb.KeyValue // the slot with its id in its group
+	mark          *mvccpb.KeyValue // the monitor's missingMark
+	entry         Machine          // zero if the machine is not listed
 }
 
 // readMachine reads the keys of the machine with the id and the host name of m.
@@ -150,6 +156,7 @@ func (k *machineKeys) status(m *Machine) *Status {
 	return s
 }
 
+// statusAndLease is status that also returns the lease of the status. It skips the status of a clone, and a damaged one.
 func (k *machineKeys) statusAndLease(m *Machine) (*Status, clientv3.LeaseID) {
 	for _, kv := range []*mvccpb.KeyValue{k.second, k.first} {
 		if kv == nil {
@@ -163,7 +170,8 @@ func (k *machineKeys) statusAndLease(m *Machine) (*Status, clientv3.LeaseID) {
 	return nil, clientv3.NoLease
 }
 
-// holds reports whether m has a slot of its group.
+// holds reports whether m has a slot of its group. The key of a slot has only the machine id, so the record must tell whether the
+// slot is m's or a clone's. A damaged record cannot tell that, and so counts as m's.
 func (k *machineKeys) holds(m *Machine) bool {
 	if k.holder == nil {
 		return false
@@ -175,7 +183,8 @@ func (k *machineKeys) holds(m *Machine) bool {
 func (s *Scope) entryKey(m *Machine) string { return s.prefix + entries + m.path() }
 func (s *Scope) markKey(m *Machine) string  { return s.prefix + missingMarks + m.path() }
 
-// listAlive returns the writes that bring the list up to date with a status: usually none.
+// listAlive returns the writes that bring the list up to date with a status: the entry if it has changed, and the deletion of the
+// machine's mark if it was missing. Usually there are none.
 func (g *Group) listAlive(k *machineKeys, s *Status, now time.Time) (ops []clientv3.Op) {
 	entry := k.entry.after(s)
 	if entry != k.entry || k.mark != nil {

@@ -22,10 +22,10 @@ const (
 	maxGroupsShown = 64          // of a fleet: clients may create any number
 )
 
-// NewCollector returns the metrics of groups, which it reads at each scrape. They are left out if the store does not answer
-// within a second. A restart counts in its own group and in that of its machine.
+// NewCollector returns the metrics of groups, which it reads at each scrape. They are left out if the store does not answer within
+// a second. A restart counts in its own group and in that of its machine.
 //
-// Missing machines are also reported for other groups, up to 100 of them: such a group may have no agent left to report them.
+// It also reports up to 100 missing machines of other groups, because such a group may have no agent left to report them.
 func NewCollector(groups ...*Group) prometheus.Collector { return NewFleetCollector(nil, groups...) }
 
 // NewFleetCollector is NewCollector that adds the groups of the fleet that have a holder, a policy or a standing at the time of
@@ -56,13 +56,13 @@ type collector struct {
 	fleet    *Scope             // whose groups are added; may be nil
 	gauges   []*prometheus.Desc // in the order of valuesOf
 	missing  *prometheus.Desc
-	toForget *prometheus.Desc // one series for each group, since every agent exports it
+	toForget *prometheus.Desc // names only one machine of each group, because every agent exports these series
 }
 
 // missingMachines is what a scrape knows of the missing machines of a group.
 type missingMachines struct {
 	count int64
-	some  []*Absence // with the names in their keys
+	some  []*Absence // the first of them, with only the group, id and host name that the keys of their marks have
 }
 
 // Describe sends the descriptions of all gauges.
@@ -121,8 +121,8 @@ func (c *collector) shown(ctx context.Context) []*Group {
 	return groups
 }
 
-// measure returns the values of the group's gauges, and adds the missing machines by group. It reads neither the list nor the
-// queue, because every agent calls it.
+// measure returns the values of the group's gauges, and adds the missing machines of this and other groups to missing. Every agent
+// calls it at each scrape, so it must be cheap: it only counts the queue, and reads the keys of the marks instead of the list.
 func (g *Group) measure(ctx context.Context, missing map[string]missingMachines) ([]int64, error) {
 	found, _, err := g.begin(ctx, "read metrics").read(slices.Concat([]clientv3.Op{
 		g.count(queues),
@@ -135,7 +135,8 @@ func (g *Group) measure(ctx context.Context, missing map[string]missingMachines)
 	}
 	waiting, own, marks, s := found[0].Count, found[1], found[2].Kvs, newSnapshot(0).add(g.prefix, found[3:]...)
 
-	// Of other groups, only the first marks were read. Of its own, the count is exact.
+	// At most maxMarksShown marks of the fleet were read, so the counts of other groups may be too low, and the highest one seen is
+	// kept. The count of g itself is exact.
 	for group, some := range g.markedIn(marks) {
 		if count := int64(len(some)); count > missing[group].count {
 			missing[group] = missingMachines{count, some}
@@ -150,7 +151,8 @@ func (g *Group) markedIn(marks []*mvccpb.KeyValue) map[string][]*Absence {
 	found := map[string][]*Absence{}
 	for _, kv := range marks {
 		m := &Machine{}
-		_ = decodeListed(kv, strings.TrimPrefix(string(kv.Key), g.prefix+missingMarks), m, m) // the value was not read
+		// Only the key was read, so the error about the value is expected.
+		_ = decodeListed(kv, strings.TrimPrefix(string(kv.Key), g.prefix+missingMarks), m, m)
 		if checkName("group", m.Group) == nil {
 			found[m.Group] = append(found[m.Group], &Absence{Machine: *m, Missing: true})
 		}
