@@ -14,6 +14,9 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// This file catches mistyped group names, and finds out from the keys which groups exist. Constants such as entries and agents name
+// parts of the key space (snapshot.go). In each part, the next element of a key is the escaped name of a group.
+
 // CheckName looks for signs that the name or the prefix of the group is not the one that was meant: it has a comment, quotes
 // or a variable, or the name differs from that of another group only in case or dashes. Such a group has slots of its own,
 // so more machines would go down than its operator expects.
@@ -48,7 +51,7 @@ func (g *Group) doubtName(t *operation) (string, error) {
 		return "prefix " + err.Error(), nil
 	}
 	names, _, err := t.listGroups(maxGroupsCompared, entries, agents, holders, termsOfGroups)
-	if storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a user of only this group
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) { // a user who may read only this group cannot compare names
 		return "", nil
 	}
 	if other := input.Similar(g.group, names); other != "" {
@@ -76,6 +79,7 @@ func (t *operation) listGroups(limit int, parts ...string) (names []string, isAl
 			return nil, false, err
 		}
 
+		// The smallest group name among those keys is the next group. The next round begins after all its keys.
 		var folders []string
 		for i, answer := range found {
 			if kv := first(answer); kv != nil {

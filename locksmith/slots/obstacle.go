@@ -10,6 +10,9 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/pipeline/health"
 )
 
+// An [Obstacle] is the one form in which the rules see another machine, whether they know it from a slot, a queue, a status or the
+// list. This file builds obstacles, and has the parts of messages that describe them.
+
 // Cause says why a machine is an [Obstacle].
 type Cause string
 
@@ -32,19 +35,19 @@ type Obstacle struct {
 	Zone     string
 	Stage    int
 	Priority int
-	Member   string // of the store, if that is down with the machine
+	Member   string // its name as a member of the store, if that member is down with the machine
 
 	Cause Cause
 	Since time.Time // when it became an obstacle, as far as that is known
 	Slot  *Record   // only for HasSlot
 
 	request *Request // for HasSlot and InQueue
-	waits   waits    // what later stages wait for
-	note    string   // why it is not done, by its own account
+	waits   waits    // what later stages wait for: see stage.go
+	note    string   // why it has not rebooted yet, as its agent reports it
 
-	severity health.Verdict // of an unhealthy machine
+	severity health.Verdict // of an unhealthy machine: how badly its checks fail
 	changed  time.Time      // of a silent or missing machine: when it last rebooted or updated
-	needsID  bool           // likewise: its host name is not unique
+	needsID  bool           // of a silent or missing machine: its host name is not unique, so commands must use its id
 }
 
 // InQueue returns the machine as an obstacle to those behind it in the queue.
@@ -75,7 +78,7 @@ func (m *Machine) obstacle(cause Cause) *Obstacle {
 // Name returns the host name or, without one, the machine id.
 func (o *Obstacle) Name() string { return cmp.Or(o.Hostname, o.ID) }
 
-// Identity returns the machine.
+// Identity returns what tells the machine from others. The id alone does not, because cloned machines share it.
 func (o *Obstacle) Identity() machine.Identity {
 	if o.request != nil {
 		return o.request.Identity()
@@ -118,9 +121,9 @@ func (o *Obstacle) nameAndCause() string {
 	switch {
 	case o.request == nil:
 		return o.Name() + " (" + string(o.Cause) + ")"
-	case o.request.Home != "":
+	case o.request.Home != "": // a restart
 		return o.Name() + " (" + cmp.Or(o.request.Reason, "restart") + ")"
-	case o.request.listing != nil:
+	case o.request.listing != nil: // a default lock
 		return o.Name() + " (locked in group " + o.Group + ")"
 	}
 	return o.Name()

@@ -14,9 +14,12 @@ import (
 	"github.com/coordd/coordd/recipes/retry"
 )
 
-// If each release woke all waiters, a grant would cost as much as the queue is long. So in a long queue a waiter is on call: it
-// watches only its own key, which the monitor writes when its turn has come (call.go). In a short queue, or without a monitor,
-// it watches the whole group. This only saves reads: the same rules answer.
+// This file decides how a [Waiter], a machine in the queue, learns that it should ask for its slot again.
+//
+// In a short queue, or without a monitor, a waiter watches the whole group, and asks after each release. In a long queue that would
+// make every release cost one request for each waiter. So there a waiter is "on call": it watches only its own key in the queue,
+// and the monitor "calls" it by writing that key when its turn has come (call.go). A call only saves reads: the waiter must still
+// ask, and the same rules answer.
 
 // farPoll is how often a waiter on call confirms that it has missed no call.
 const farPoll = time.Minute
@@ -29,18 +32,18 @@ type queueEntry struct {
 	confirmed time.Time // when the waiter last knew that there was no call
 }
 
-// wakeup is the watch of a waiter.
+// wakeup is the running watch of a waiter.
 type wakeup struct {
-	entry   *queueEntry // nil: it watches the group
+	entry   *queueEntry // the key that is watched; nil if the whole group is
 	changed <-chan error
 	ended   <-chan struct{}
 	stop    func()
 
-	// These are for the watch of an entry: see watchKeepsUp.
+	// The remaining fields serve only the watch of an entry: see watchKeepsUp.
 	stream   context.Context
-	progress atomic.Int64 // the revision that its member is known to have
-	expected int64        // the revision that it must reach
-	mustAsk  bool         // for its progress, at the next look
+	progress atomic.Int64 // the revision that the member which serves the watch is known to have
+	expected int64        // the revision that this member must have reached at the next comparison
+	mustAsk  bool         // the next call of watchKeepsUp asks the member for its progress
 }
 
 // IsOnCall reports whether the machine waits in a long queue until the monitor calls it.
@@ -84,9 +87,11 @@ func (w *Waiter) Unwatch() {
 	w.wakeup = nil
 }
 
-// watchEntry stops w, and then sends nil once, when the monitor has called, the entry has gone, or the watch has failed.
+// watchEntry watches the key of a waiter on call. When the monitor has called, the key is gone or the watch has failed, it stops w
+// and then sends nil once.
 func (g *Group) watchEntry(ctx context.Context, w *wakeup) <-chan error {
 	changed, key, revision := make(chan error, 1), w.entry.key, w.entry.revision
+	// A random name gives the watch a stream of its own, so it does not stay with the member of an earlier watch.
 	w.stream = connection.WithWatchStream(ctx, cryptorand.Text())
 	w.progress.Store(revision)
 
@@ -98,7 +103,7 @@ func (g *Group) watchEntry(ctx context.Context, w *wakeup) <-chan error {
 			if len(resp.Events) > 0 {
 				break
 			}
-			if resp.Err() != nil { // all waiters may have the same error
+			if resp.Err() != nil { // all waiters may get this error at once, so a random delay spreads their next requests
 				retry.Sleep(ctx, rand.N(rewatchDelay))
 			}
 		}
@@ -122,8 +127,9 @@ func (w *Waiter) awaitsCall() bool {
 	}
 }
 
-// Snooze reports whether the waiter need not call Acquire now. Once a minute it confirms that there has been no call, that a
-// monitor still makes them, and that its watch would deliver one. want is what the machine would pass to Acquire.
+// Snooze reports whether the waiter can skip Acquire for now, because it is on call and has not been called. Once a minute it
+// confirms that it has missed no call, that a monitor still makes calls, and that its watch would deliver one. want is what the
+// machine would pass to Acquire.
 func (w *Waiter) Snooze(ctx context.Context, want Request, now time.Time) bool {
 	if !w.awaitsCall() || !w.hasSession() {
 		return false
@@ -131,7 +137,7 @@ func (w *Waiter) Snooze(ctx context.Context, want Request, now time.Time) bool {
 	if now.Sub(w.onCall.confirmed).Abs() < farPoll {
 		return true
 	}
-	if w.isQueuedOtherwise(w.withKernel(want)) {
+	if w.isQueuedOtherwise(w.withKernel(want)) { // the request has changed, so Acquire must rewrite the entry in the queue
 		return false
 	}
 
@@ -146,13 +152,14 @@ func (w *Waiter) Snooze(ctx context.Context, want Request, now time.Time) bool {
 	return true
 }
 
-// watchKeepsUp reports whether the member of the watch follows the store. One that is behind would delay the call, and with it
-// the whole queue. One look notes the revision of the store, the next asks the member for its own, and the third compares.
+// watchKeepsUp reports whether the member that serves the watch keeps up with the store. A member that is behind would delay the
+// call, and with it the whole queue. The check is spread over successive invocations, which alternate: one notes the store's
+// revision, the next asks the member for its progress, and the one after that compares the two and notes a new revision.
 func (w *Waiter) watchKeepsUp(ctx context.Context, revision int64) bool {
 	u := w.wakeup
 	if u.mustAsk {
 		u.mustAsk = false
-		defer context.AfterFunc(ctx, u.stop)()
+		defer context.AfterFunc(ctx, u.stop)() // the request uses the watch's context, so only stopping the watch can cancel it
 		return w.Group.client.RequestProgress(u.stream) == nil
 	}
 
@@ -161,7 +168,8 @@ func (w *Waiter) watchKeepsUp(ctx context.Context, revision int64) bool {
 	return keepsUp
 }
 
-// chooseWait puts the waiter on call if a monitor calls, and the queue is long. It then stays on call while the queue shrinks.
+// chooseWait puts the waiter on call if a monitor makes calls and the queue is long. A waiter that is on call stays so here, even
+// if the queue has become short.
 func (w *Waiter) chooseWait(ctx context.Context, want Request, now time.Time) {
 	entry := w.lookAtQueue(ctx, want, now)
 	if w.IsOnCall() || w.queueLength > shortQueue {
@@ -169,8 +177,8 @@ func (w *Waiter) chooseWait(ctx context.Context, want Request, now time.Time) {
 	}
 }
 
-// lookAtQueue counts the queue. It returns the machine's own entry if a monitor calls. Otherwise, and after an error, it returns
-// nil: then the machine asks for a slot without a call.
+// lookAtQueue updates queueLength, and returns the machine's own entry if a monitor makes calls. Otherwise, and after an error, it
+// returns nil: then the machine asks for a slot without waiting for a call.
 func (w *Waiter) lookAtQueue(ctx context.Context, want Request, now time.Time) *queueEntry {
 	g, key := w.Group, w.Group.queueKey(want)
 	reads := []clientv3.Op{
@@ -186,7 +194,8 @@ func (w *Waiter) lookAtQueue(ctx context.Context, want Request, now time.Time) *
 	}
 	w.queueLength = int(found[0].Count)
 
-	// The soak must begin when a canary returns, and not when this machine is called.
+	// The [skewCorrector] dates a canary's return by the read that first shows it, if the canary's clock is wrong. Show it the
+	// returns at each look, or the soak would begin only when this machine is called.
 	standings := newSnapshot(revision).add(g.prefix, found[3:]...)
 	g.skew.noteReturns(standings.group(g.group), now)
 	if want.followsCanaries() {

@@ -13,8 +13,9 @@ import (
 // A holder records each step of its machine in its slot, so that its next agent can continue after a crash or a boot, and so
 // that other machines and operators know how far it is. Each method here returns [ErrNotHeld] if the grant has ended.
 
-// update applies change to the current record of this grant. It commits the result and the further writes that change returns.
-// It writes nothing if the record stays as it is.
+// update reads the current record of this grant, lets change modify it, and commits the result together with the further writes
+// that change returns. It writes nothing if the record stays as it is. class says whether a full store refuses the commit
+// (startWrite) or takes it from its reserve (stopWrite). what names the action in errors.
 func (s *Slot) update(ctx context.Context, what string, class writeClass, change func(*operation, *Record) ([]clientv3.Op, error)) error {
 	t := s.group.begin(ctx, what+" "+s.Record.ID)
 	t.class = class
@@ -52,9 +53,11 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 			return nil, nil
 		}
 
+		// phases, in record.go, lists the phases that may follow each one.
 		if !slices.Contains(phases[was], next) {
 			return nil, t.wrap(fmt.Errorf("%w: it is %s", ErrPhase, was))
 		}
+		// Units may be restarted during an update, and the reboot must not interrupt such a restart.
 		if was == Updating && next == Rebooting {
 			if err := t.requireNoRestart(r); err != nil {
 				return nil, err
@@ -69,7 +72,7 @@ func (s *Slot) SetPhase(ctx context.Context, next Phase, bootID, note string) er
 	})
 }
 
-// enter begins a phase, and forgets what that makes obsolete.
+// enter begins a phase. An update or a boot supersedes an undone drain and, in most cases, an earlier failure, so it clears them.
 func (r *Record) enter(next Phase) {
 	r.Phase, r.PhaseSince = next, time.Now().UTC()
 
@@ -84,7 +87,7 @@ func (r *Record) enter(next Phase) {
 	}
 }
 
-// SetRechecking sets Record.Rechecking.
+// SetRechecking records whether the machine's agent keeps checking a failed restart, to release its slot once the checks pass.
 func (s *Slot) SetRechecking(ctx context.Context, isRechecking bool) error {
 	return s.update(ctx, "recheck", stopWrite, func(_ *operation, r *Record) ([]clientv3.Op, error) {
 		r.Rechecking = isRechecking
@@ -113,12 +116,13 @@ func (s *Scope) countFailure(terms Terms, r *Record, now time.Time) []clientv3.O
 	return []clientv3.Op{putJSON(s.standingKey(), standing), s.putRecordEvent(*r, Failed, "", r.Failed, now)}
 }
 
-// Undo records that the machine does not reboot, although its drain has begun. It still counts as down: the slot enters the phase
-// Verifying, with StayedUp. Undo can be repeated. It returns [ErrPhase] if the machine has rebooted.
+// Undo records that the machine does not reboot after all, although its drain, the moving of its work to other machines, has begun.
+// It still counts as down until it is healthy: the slot enters the phase Verifying, with StayedUp set. Undo can be repeated. It
+// returns [ErrPhase] if the machine has rebooted.
 func (s *Slot) Undo(ctx context.Context, note string) error {
 	return s.update(ctx, "undo the drain of", stopWrite, func(t *operation, r *Record) ([]clientv3.Op, error) {
 		switch {
-		case !r.isReturning():
+		case !r.isReturning(): // it is neither Back nor Verifying
 			r.Phase, r.PhaseSince = Verifying, time.Now().UTC()
 		case !r.StayedUp:
 			return nil, t.wrap(fmt.Errorf("%w: it is %s after a reboot", ErrPhase, r.Phase))
@@ -132,9 +136,9 @@ func (s *Slot) Undo(ctx context.Context, note string) error {
 	})
 }
 
-// Redo returns the slot to the phase Held after [Slot.Undo], an update or a failure, for another drain. Failed and StayedUp remain
-// until the machine updates or is back. Redo can be repeated. It returns a [*RefusedError] while a restart on the machine has a
-// slot, and [ErrPhase] if there was none of the three.
+// Redo returns the slot from Verifying to Held, so that the machine can be drained again. That is allowed after [Slot.Undo], an
+// update or a failure; otherwise Redo returns [ErrPhase]. Failed and StayedUp remain until the machine updates or is back. Redo can
+// be repeated. It returns a [*RefusedError] while a restart on the machine has a slot.
 func (s *Slot) Redo(ctx context.Context) error {
 	return s.update(ctx, "repeat the drain of", startWrite, func(t *operation, r *Record) ([]clientv3.Op, error) {
 		if r.Phase == Held {

@@ -12,6 +12,9 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 )
 
+// This file has two parts of the terms of a group or of the cluster: the [Policy], which operators set, and the [Standing], which
+// records pauses and returns. scope.go reads and writes them.
+
 // Defaults and limits of a [Policy].
 const (
 	DefaultMax     = 1                  // Policy.Max of a group that has none
@@ -35,9 +38,10 @@ type Policy struct {
 	// earlier stage, and after its own request for a reboot.
 	SoakSeconds int64 `json:"soak_seconds,omitempty"`
 
-	// CountMissing says that an operator has asked for the default of [Policy.CountsMissing].
+	// CountMissing says that an operator has explicitly asked to count missing machines as down. That is also the default, so read
+	// the setting with [Policy.CountsMissing].
 	CountMissing bool `json:"count_missing,omitempty"`
-	// IgnoreMissing is the opt-out. Only a key of its own can set it.
+	// IgnoreMissing says that an operator has opted out of that. It is stored as a key of its own, and not in the JSON.
 	IgnoreMissing bool `json:"-"`
 
 	ForgetAfterSeconds int64 `json:"forget_after_seconds,omitempty"` // when a missing machine leaves the list; 0: never
@@ -47,13 +51,13 @@ type Policy struct {
 }
 
 // CountsMissing reports whether the absent and the unhealthy machines of a group count as down: see [Snapshot.Down]. They do by
-// default. They also do if an earlier release, which does not know IgnoreMissing, has set CountMissing beside it.
+// default. If both fields are set, CountMissing wins: an earlier release can set it, but cannot clear IgnoreMissing.
 func (p *Policy) CountsMissing() bool { return p.CountMissing || !p.IgnoreMissing }
 
 // SetCountsMissing decides whether missing machines count as down, for the agents of all releases.
 func (p *Policy) SetCountsMissing(counts bool) { p.CountMissing, p.IgnoreMissing = counts, !counts }
 
-// InEffect returns the policy of a group as reports show it: CountMissing is set by default, too.
+// InEffect returns the policy of a group as reports show it: CountMissing is true whenever missing machines count, even by default.
 func (p *Policy) InEffect() Policy {
 	shown := *p
 	shown.SetCountsMissing(p.CountsMissing())
@@ -119,14 +123,14 @@ func (p *Policy) Check(ofGroup bool) error {
 	return inRange("soak_seconds of", p.SoakSeconds, maxSeconds, ErrPolicy)
 }
 
-// MaxOr returns the limit, or none if no limit is set.
+// MaxOr returns Max, or the argument if Max is not set.
 func (p *Policy) MaxOr(none int) int { return *cmp.Or(p.Max, &none) }
 
-// BreakerOr returns the limit of the circuit breaker, or none if it is not set.
+// BreakerOr returns the limit of the circuit breaker, or the argument if it is not set.
 func (p *Policy) BreakerOr(none int) int { return *cmp.Or(p.Breaker, &none) }
 
-// strictness has one number for each setting of a policy. A higher one allows fewer reboots. A full store accepts only
-// changes that lower none of them.
+// strictness has one number for each setting of a policy, chosen so that a higher number allows fewer reboots. It serves to compare
+// two policies: a full store accepts a change only if it lowers none of the numbers.
 type strictness [10]int64
 
 func (p *Policy) strictness(ofGroup bool) strictness {
@@ -136,9 +140,9 @@ func (p *Policy) strictness(ofGroup bool) strictness {
 		slots = p.MaxOr(DefaultMax)
 	}
 
-	// A lower limit is stricter, but 0 means none.
+	// Limits are negated, because a lower one is stricter. A setting of 0 means unlimited, except for Max and the soak.
 	limit := func(n int) int64 { return -int64(cmp.Or(n, unlimited)) }
-	keeps := map[DeadHolder]int64{ReleaseAfter: -2, ReleaseIfAbsent: -1}[p.DeadHolder]
+	keeps := map[DeadHolder]int64{ReleaseAfter: -2, ReleaseIfAbsent: -1}[p.DeadHolder] // Hold, the strictest, gets 0
 	isSet := map[bool]int64{true: 1}
 	return strictness{
 		-int64(slots), limit(p.PerZone), limit(p.Zones), limit(p.BreakerOr(DefaultBreaker)),
@@ -175,17 +179,18 @@ type Pause struct {
 // maxEarlierBytes limits what a pause repeats of earlier ones. The history has their whole reasons.
 const maxEarlierBytes = 600
 
-// joinMark precedes the origin of an earlier pause in a reason. Nothing else tells that a pause is joined.
+// joinMark introduces an earlier pause in the reason of a joined one. No field marks a pause as joined, so IsJoined looks for this.
 const joinMark = "also paused "
 
-// Join returns the pause that stands for both p and an earlier one, which may be nil. The store has room for only one. It is p with
-// both reasons, so that whoever wants to end it sees them, and a resume that was meant for the earlier pause does not match.
+// Join merges p with an earlier pause, which may be nil, because a standing has only one. The result is p with both reasons, such
+// as "a storm; also paused by ann: an audit". So whoever wants to end it sees both, and a resume that was meant for the earlier
+// pause does not match it.
 func (p Pause) Join(earlier *Pause) Pause {
 	if earlier == nil {
 		return p
 	}
 
-	// A command that is repeated has nothing to add.
+	// If the same person pauses again without a new reason, keep the earlier text.
 	hasReason := p.Reason == "" || strings.HasPrefix(earlier.Reason+"; ", p.Reason+"; ")
 	if earlier.By == p.By && hasReason {
 		p.Reason = earlier.Reason

@@ -14,10 +14,12 @@ import (
 	"github.com/coordd/coordd/locksmith/line"
 )
 
-// FleetLock clients do not queue, so a list of its own shows operators which of them wait for a slot. No decision reads it.
+// FleetLock is the HTTP protocol by which clients such as Zincati ask for a slot. They repeat their request instead of waiting in
+// the queue, so this file keeps a separate list that shows operators which of them are waiting. No decision reads it.
 //
-// Clients choose their IDs, and on some servers their groups, so the list has a limit for each group and one for all. Its keys have
-// no lease, because a server may have only the KV service. Readers skip expired entries, and the next writer deletes them.
+// Clients choose their IDs, and on some servers their groups, so the list has a size limit for each group and one for all. Its keys
+// have no lease, because a server may have only the KV service. Instead an entry expires when its client has not asked for the time
+// askingFor. Readers skip expired entries, and the next writer deletes them.
 
 const (
 	refusedClients = "/refused/"
@@ -86,14 +88,15 @@ func (g *Group) AddRefusedClient(ctx context.Context, id string, why reason.Reas
 	})
 }
 
-// putRefused returns the writes that delete the expired entries of the list, and store a client if it has room.
+// putRefused returns the writes that delete the expired entries of the list, and store the client if the list has room. It returns
+// none if the client's entry has the same reason and was written less than minRewrite ago.
 func (g *Group) putRefused(list []*mvccpb.KeyValue, client RefusedClient, now time.Time) (ops []clientv3.Op) {
 	key := g.refusedKey(client.ID)
 	inGroup, inFleet := 0, 0 // other clients
 	for _, kv := range list {
 		listed, isCurrent := decodeRefused(kv, now)
 		switch isOwn := string(kv.Key) == key; {
-		case isOwn && !isCurrent: // a transaction cannot both delete and put a key
+		case isOwn && !isCurrent: // left for the put below: a transaction cannot both delete and put a key
 		case isOwn:
 			if listed.Reason.String() == client.Reason.String() && isWithin(minRewrite, listed.Asked, now) {
 				return nil

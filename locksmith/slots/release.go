@@ -9,7 +9,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A release deletes the slot and notes in the history how it ended. It must work in a full store too: see [releaseWrite].
+// This file has the ways to release a slot. Each deletes the slot and notes in the history how it ended. They differ in whether
+// they record a return in the group's standing. A release must work in a full store too: see [releaseWrite].
 
 // ReleaseLate is Release for a machine that is healthy after its return had failed. The
 // failure still counts, and machines of later stages wait for the soak time.
@@ -39,8 +40,8 @@ func (s *Slot) Unlock(ctx context.Context, by, reason string, now time.Time) err
 	return s.end(ctx, Unlocked, by, reason, now, nil)
 }
 
-// end releases the slot. If returns is not nil, it records the machine's return in the
-// standing of the group.
+// end releases the slot, and adds an event of this kind to the history. If returns is not nil, end applies it to the standing of
+// the group, with the machine's stage and the time, to record the machine's return.
 func (s *Slot) end(
 	ctx context.Context, kind Kind, by, reason string, now time.Time, returns func(Standing, int, time.Time) Standing,
 ) error {
@@ -50,7 +51,7 @@ func (s *Slot) end(
 	return t.changeAndTrim(func() ([]clientv3.Op, error) {
 		r, err := s.read(t)
 		if t.ambiguous != nil && errors.Is(err, ErrNotHeld) {
-			return nil, nil // an earlier commit took place
+			return nil, nil // an earlier commit got no answer, but has released the slot
 		}
 		if err != nil {
 			return nil, err
@@ -65,7 +66,8 @@ func (s *Slot) end(
 		case returns != nil:
 			terms, err := t.readTerms()
 			return append(ops, putJSON(t.standingKey(), returns(terms.Standing, r.Stage, now))), err
-		case kind == Released && r.reportsNoReturn(): // its release begins the pause between machines
+		// Other programs, such as FleetLock clients, report no return. Their release counts as one for the pause between machines.
+		case kind == Released && r.reportsNoReturn():
 			terms, err := t.readTermsIfIntact()
 			return append(ops, t.putReturn(terms, r.Stage, now)...), err
 		}
@@ -73,7 +75,8 @@ func (s *Slot) end(
 	})
 }
 
-// putReturn returns the write of a return that only the pause between machines needs: none without one.
+// putReturn returns the write that records a return in the standing, so that the pause between machines begins. It returns nothing
+// if the group has no such pause.
 func (s *Scope) putReturn(terms Terms, stage int, now time.Time) []clientv3.Op {
 	if terms.Schedule.PauseBetweenSeconds == 0 {
 		return nil
@@ -91,7 +94,7 @@ func (g *Group) RemoveDamaged(ctx context.Context, damage *DamagedError, by, rea
 		case kv != nil && kv.ModRevision == damage.modified:
 			note := g.putRecordEvent(Record{Request: Request{ID: damage.ID}, Fence: kv.CreateRevision}, Unlocked, by, reason, now)
 			return []clientv3.Op{clientv3.OpDelete(damage.Key), note}, nil
-		case err != nil, t.ambiguous != nil: // an earlier commit took place
+		case err != nil, t.ambiguous != nil: // the read has failed, or an earlier commit without an answer took place
 			return nil, err
 		}
 		return nil, t.wrap(ErrNotHeld)

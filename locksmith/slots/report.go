@@ -11,14 +11,16 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// An agent reports its status under its lease. The same transaction keeps the machine's entry in the list and its presence key
-// up to date, and begins the soak if the machine has returned without a slot.
+// This file writes and reads the status of an agent, which is stored under the agent's lease. The transaction that writes it also
+// updates the machine's entry in the list (machine.go) and its presence key, an index by which grants avoid reading the whole list
+// (presence.go). If the machine has rebooted or recovered without a slot, the transaction begins the soak too.
 
 // StatusPrefix returns the prefix of the keys that have the statuses of a group's agents, given the prefix of the slots.
 func StatusPrefix(prefix, group string) string { return groupOf(nil, prefix, group).keysOf(agents) }
 
 func (g *Group) agentKey(id string) string { return g.keysOf(agents) + url.QueryEscape(id) }
 
+// cloneKey returns the key for the status of a machine whose id another machine already uses: see [Group.Report].
 func (g *Group) cloneKey(id, hostname string) string {
 	return g.agentKey(id) + "/" + url.QueryEscape(hostname)
 }
@@ -33,7 +35,7 @@ func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) er
 		return err
 	}
 	s.Group = g.group
-	s.CountsUnhealthy, s.CountsByDefault = true, true
+	s.CountsUnhealthy, s.CountsByDefault = true, true // these tell readers that the agent is not outdated
 
 	t := g.begin(ctx, "report status of "+s.ID)
 	err := t.change(func() ([]clientv3.Op, error) {
@@ -51,22 +53,23 @@ func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) er
 	})
 }
 
-// reports returns the writes of a status, and those that follow from it.
+// reports returns two sets of writes. status stores the status itself. lasting has those that follow from it, and that a full store
+// may have to do without: the entry, the presence key and the beginning of a soak.
 func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status, lasting []clientv3.Op, err error) {
 	m := Machine{}.after(&s)
-	k, err := g.readMachine(t, &m)
+	k, err := g.readMachine(t, &m) // the machine's stored statuses, slot and entry
 	if err != nil {
 		return nil, nil, err
 	}
 
-	// While the agent does not know whether a reboot is wanted, the last known request stands. After a reboot with a slot that
-	// request is done, and the slot holds back later stages.
+	// An agent may not know yet whether its machine wants a reboot. Then the wish in the entry stays in force, so that later stages
+	// keep waiting. That is not needed after a reboot with a slot: the wish is fulfilled, and the slot holds them back.
 	hasRebooted, holds := k.entry.rebootedBy(&s), k.holds(&m)
 	isUnknown, isDone := s.Undecided && s.Wanted == "", hasRebooted && holds
 	if isUnknown && !isDone && !s.Unhealthy {
 		s.Wanted = k.entry.Wanted
 	}
-	s.Forgotten = k.entry.after(&s).Forgotten
+	s.Forgotten = k.entry.after(&s).Forgotten // a machine that an operator has forgotten stays so until it recovers
 
 	var soak []clientv3.Op
 	switch now := time.Now().UTC(); {
@@ -79,7 +82,7 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 		return nil, nil, err
 	}
 
-	// The presence key goes with the entry, because it says that there is one.
+	// The presence key asserts that the machine has an entry, so it is in the same set of writes as the entry.
 	status, lasting = g.putStatus(&k, lease, &s), append(g.listAlive(&k, &s, time.Now()), soak...)
 	if len(status)+len(lasting) > 0 {
 		lasting = append(lasting, g.putPresence(&s, lease))
@@ -87,7 +90,7 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 	return status, lasting, nil
 }
 
-// beginSoak returns the writes for a machine that has returned without a slot.
+// beginSoak returns the write that records the return of a machine without a slot. It returns none if the group has no soak time.
 func (g *Group) beginSoak(t *operation, stage int, at time.Time) ([]clientv3.Op, error) {
 	terms, err := t.readTermsIfIntact()
 	if err != nil || terms.Policy.SoakSeconds == 0 {
@@ -98,7 +101,8 @@ func (g *Group) beginSoak(t *operation, stage int, at time.Time) ([]clientv3.Op,
 
 // putStatus returns the writes of a status: none if the store has it under this lease.
 func (g *Group) putStatus(k *machineKeys, lease clientv3.LeaseID, s *Status) (ops []clientv3.Op) {
-	// A clone that finds the key of its id taken uses a second one, and leaves that when the first is free again.
+	// k.first is the status under the machine's id, and k.second the one under its cloneKey. A machine uses the second key while
+	// another host has the first, and moves back when the first is free again.
 	key, stored := g.agentKey(s.ID), k.first
 	isTaken := false
 	if k.first != nil && k.first.Lease != int64(lease) {

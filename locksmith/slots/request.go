@@ -35,7 +35,7 @@ type Request struct {
 	Zone     string `json:"zone,omitempty"`     // failure domain
 	Stage    int    `json:"stage,omitempty"`    // 0 to MaxStage: earlier ones go first
 	Priority int    `json:"priority,omitempty"` // 0 to MaxPriority: within a stage, higher ones go first
-	Member   string `json:"member,omitempty"`   // name in the store's cluster, "" if the machine is not a member
+	Member   string `json:"member,omitempty"`   // its name as a member of the store, "" if the machine runs none
 
 	// Home is for the restart of a unit, whose slot is in a group of its own: the group of the machine's agent. The machine
 	// is down in both, and the pauses and limits of both apply.
@@ -45,7 +45,8 @@ type Request struct {
 
 	// Kernel is the release that the machine will boot, or its beginning, such as 6.12; "": unknown. A canary must run it first.
 	Kernel string `json:"kernel,omitempty"`
-	// RunningKernel tells the flavour if Kernel does not. A [Waiter] takes it from the status that it has reported.
+	// RunningKernel is the release that the machine runs. It supplies the flavour, such as cloud-amd64, if Kernel has none. A
+	// [Waiter] takes it from the status that it has reported.
 	RunningKernel string `json:"running_kernel,omitempty"`
 	Distribution  string `json:"distribution,omitempty"` // ID of os-release(5)
 
@@ -64,13 +65,13 @@ type Request struct {
 	ForRollout bool `json:"for_rollout,omitempty"`
 	// ByCommand says that 'locksmithctl reboot' asks. That reboot ends with its command, so no agent resumes it.
 	ByCommand bool `json:"by_command,omitempty"`
-	// InARow is how often the machine has just rebooted. Its agent reads it after the boot if that has erased its own count.
+	// InARow counts the machine's reboots in quick succession. The agent reads it here if the boot has erased its own count.
 	InARow int `json:"in_a_row,omitempty"`
 
 	// Position orders the requests of one stage and priority. It is the create revision of the key in the queue, and otherwise 0.
 	Position int64 `json:"-"`
 
-	listing *listing // of a default lock that also counts in another group
+	listing *listing // set only for a default lock whose machine belongs to another group: see defaultlock.go
 }
 
 // Name returns the host name or, without one, the machine id.
@@ -92,10 +93,11 @@ func (r *Request) isAwayFromHome() bool { return r.Home != "" && r.Home != r.Gro
 // followsCanaries reports whether r is a restart that waits for the earlier stages of its home.
 func (r *Request) followsCanaries() bool { return r.isAwayFromHome() && r.Stage > 0 }
 
-// lacksHome reports whether only the list can tell in which group a restart counts, as for one on a machine without an agent.
+// lacksHome reports whether r is a restart that does not name the group of its machine, as on a machine without an agent. Only the
+// list of machines can then tell in which group it counts.
 func (r *Request) lacksHome() bool { return r.isRestart() && r.Home == "" }
 
-// slotKey names the slot that a machine holds or waits for. Clones share it.
+// slotKey names the slot that a machine holds or waits for. Cloned machines with the same id have the same key.
 type slotKey struct{ group, id string }
 
 func (r *Request) key() slotKey { return slotKey{r.Group, r.ID} }
@@ -138,10 +140,11 @@ func inRange[N int | int64](what string, n, limit N, kind error) error {
 	return nil
 }
 
+// checkName returns [ErrName] unless name can be a machine id or the name of a group. what says which of them it is.
 func checkName(what, name string) error {
 	err := setting.Name(name)
 
-	// Characters for the text direction would change how people read the rest of a line.
+	// Refuse invisible characters too. Those that set the text direction would change how people read the rest of a line.
 	if err == nil && strings.ContainsFunc(name, func(c rune) bool { return !unicode.IsGraphic(c) }) {
 		hidden := input.Hidden(name)
 		if hidden == nil {

@@ -7,7 +7,12 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
-// These are the checks of [ruleTable], except those of the limits (limits.go) and of the stages (stage.go).
+// This file has the checks of [ruleTable], except those of the limits (limits.go) and of the stages (stage.go).
+//
+// Each check is a method of a [hearing] (decision.go), which judges one request, h.want. h.groups has the terms of the slot's group
+// and, for a restart, then those of its home. h.counts has the machines that are down. A check refuses with h.add if the refusal
+// depends on the machine, and with h.addForAll if it applies to every machine under the same terms. The latter lets [Turns.Admit]
+// skip those machines in a long queue.
 
 // checkDamage refuses while a slot or a policy is unreadable, because it may count against any machine.
 func (h *hearing) checkDamage() {
@@ -17,6 +22,7 @@ func (h *hearing) checkDamage() {
 	}
 
 	refused := refuse(RefusedDamaged, "no machine gets a slot while this policy is unreadable: %s", d.Key)
+	// Only the damage of a slot names a machine.
 	if d.ID != "" {
 		refused = refuse(RefusedDamaged, "no machine gets a slot while this slot record is unreadable: %s of group %s", d.ID, d.Group)
 	}
@@ -35,12 +41,14 @@ func (h *hearing) checkPauses() {
 		if pause == nil {
 			continue
 		}
-		if pause.IsBreaker() && h.holdsFailedUpdate(group.name) { // another update is how that machine gets repaired
+		// The circuit breaker pauses a group after failed returns. It lets a machine with a failed update go on, because another
+		// update is how that machine gets repaired.
+		if pause.IsBreaker() && h.holdsFailedUpdate(group.name) {
 			continue
 		}
 
 		what := "the group"
-		if h.want.isRestart() { // it has two groups
+		if h.want.isRestart() { // a restart obeys two groups, so say which one
 			what = "group " + group.name
 		}
 		h.addForAll(group, pause.Refusal(what))
@@ -80,7 +88,7 @@ func (h *hearing) checkWindows() {
 			h.windows[group.name] = closed
 		}
 		if closed != nil {
-			h.addForAll(group, new(*closed))
+			h.addForAll(group, new(*closed)) // a copy, because addForAll changes the refusal
 		}
 	}
 }
@@ -121,11 +129,13 @@ func (h *hearing) checkPauseBetween() {
 	if h.now.Before(until) {
 		refused := refuse(RefusedTooSoon, "the group waits %v between machines, until %s", human.Duration(pause), human.Time(until.UTC()))
 		refused.Until = until
+		// The last group is the home of a restart. The pause may stem from that group, so the refusal is certain only for requests
+		// with the same home. For a reboot there is only one group.
 		h.addForAll(h.groups[len(h.groups)-1], refused)
 	}
 }
 
-// notInFuture corrects a time that a machine has written whose clock is ahead.
+// notInFuture returns a stored time, but at most the present. The clock of the machine that wrote it may be ahead.
 func (h *hearing) notInFuture(written time.Time) time.Time {
 	if written.After(h.now) {
 		return h.now
@@ -133,23 +143,28 @@ func (h *hearing) notInFuture(written time.Time) time.Time {
 	return written
 }
 
-// checkDefaultLock keeps the agent of a locked machine from rebooting it, as a lock in its own group does. Otherwise the locked
-// machine would be the only one of a full group that may go down. Commands do not queue, so the holder of the lock can use them.
+// checkDefaultLock keeps an agent from rebooting its machine while that machine holds a default lock. For example, web-1 of group
+// web is locked in the default group, and so takes the only slot of web. No machine is counted against itself, so without this rule
+// the locked web-1 would be the only machine of web that may reboot.
+//
+// The rule applies only in the queue. Commands do not queue, so whoever holds the lock can still reboot the machine with one.
 func (h *hearing) checkDefaultLock() {
 	if h.want.isRestart() {
 		return
 	}
 	for _, own := range h.counts.slots[h.want.ID] {
+		// Only a default lock whose machine belongs to another group has a listing.
 		if own.listing != nil && own.Identity().Is(h.want.Identity()) {
 			h.addBusy(own, "this machine is locked in group %s; %s", own.Group, own.HowToRelease())
 		}
 	}
 }
 
-// checkOwnSlots keeps a restart and a reboot of one machine apart. A machine that is back from its reboot, or has failed, may
-// restart units, which may repair it. So may one whose slot an operator has taken.
+// checkOwnSlots keeps a restart and a reboot of one machine from overlapping. A machine that is back from its reboot, or has
+// failed, may still restart units, because that may repair it. So may a machine whose slot an operator has taken.
 func (h *hearing) checkOwnSlots() {
 	for _, own := range h.counts.slots[h.want.ID] {
+		// Skip the slots of other machines with the same id, and slots of the same kind as the request.
 		if !own.mayShareHost(h.want.Identity()) || own.isRestart() == h.want.isRestart() {
 			continue
 		}
@@ -166,6 +181,7 @@ func (h *hearing) checkOwnSlots() {
 	}
 }
 
+// addBusy records a refusal that is due to another slot of the same machine.
 func (h *hearing) addBusy(own *Record, why string, args ...any) {
 	refused := refuse(RefusedBusy, why, args...)
 	refused.WaitsFor = []*Obstacle{own.Obstacle()}
@@ -179,14 +195,15 @@ func (h *hearing) checkMembers() {
 	}
 
 	for _, other := range h.counts.members {
+		// The member that this request takes down is not in its own way.
 		hasOwnName := other.Hostname != "" && SameHost(other.Hostname, h.want.Hostname)
 		isHere := other.ID == h.want.ID || hasOwnName
 		if isHere && other.Member == h.want.Member {
 			continue
 		}
 
-		// A restart passes a failed one, or nothing could restart a dead member. Each restart checks the quorum while it holds
-		// its slot, and counts the members of other slots as down.
+		// A failed restart does not hold up another restart, or nothing could restart a dead member. That is safe, because each
+		// restart checks the quorum while it holds its slot, and counts the members of other slots as down.
 		isFailedRestart := other.Slot != nil && other.Slot.IsFailedRestart()
 		if isFailedRestart && h.want.isRestart() {
 			continue
@@ -201,20 +218,23 @@ func (h *hearing) checkMembers() {
 	}
 }
 
-// checkGap refuses while the limits would depend on statuses that may be out of date: see [afterGap].
+// checkGap refuses for a short time after the store was unreachable, full or restored. The statuses may then be out of date, so the
+// limits could overlook a machine that has failed: see [afterGap].
 func (h *hearing) checkGap() {
 	if h.facts.isStale {
 		h.add(refuse(RefusedQueue, "the store was away, full or restored, so the other machines get %v to report their health", human.Duration(afterGap)))
 	}
 }
 
-// checkQueue leaves room for the machines ahead that may go now. One that waits for its zone does not hold up those of other
-// zones. So a machine can wait although slots become free: see "Look up the reason" in docs/guides/no-reboot.md.
+// checkQueue leaves room for the machines ahead in the queue that may go now, which are in h.going. A machine ahead that is
+// refused, as by the limit of its zone, holds up nobody. So a machine can wait although slots become free: see "Look up the reason"
+// in docs/guides/no-reboot.md. The check is skipped if another rule has refused already.
 func (h *hearing) checkQueue() {
 	if len(h.verdict) > 0 || len(h.going.machines) == 0 {
 		return
 	}
 
+	// Judge the request again as if those machines had their slots: h.soon counts them as down too.
 	afterThem := *h
 	afterThem.counts = h.soon.viewFor(h.want)
 	afterThem.checkMembers()
@@ -223,6 +243,7 @@ func (h *hearing) checkQueue() {
 		return
 	}
 
+	// The refusal names the machines ahead. It covers the same requests further back as the limit that they would reach.
 	refused, limit := refuse(RefusedQueue, "next is %s", h.going.names), afterThem.verdict[0]
 	refused.WaitsFor, refused.stopsQueue, refused.alsoRefuses = h.going.machines, limit.stopsQueue, limit.alsoRefuses
 	h.add(refused)

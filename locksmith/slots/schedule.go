@@ -17,6 +17,9 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
+// This file has the [Schedule] of a group, which is stored as the text that operators write. It parses that text into the types of
+// package window, which does the calendar arithmetic. Reboots may begin in a window, but not in a blackout.
+
 // Schedule says when the machines of a group may go down, to reboot or to restart a unit. Slots that an operator takes
 // obey only its holds. It has a key of its own, because earlier releases refuse a [Policy] with fields that they do not know.
 type Schedule struct {
@@ -69,7 +72,7 @@ func (s *Schedule) At(now time.Time) window.Verdict {
 	return open.At(now, time.Time{})
 }
 
-// Periods is [window.Schedule.Periods]. It returns nothing for a schedule that [Schedule.Check] cannot read.
+// Periods is [window.Schedule.Periods] for the windows and blackouts. It returns nothing if they cannot be parsed.
 func (s *Schedule) Periods(now time.Time) []string {
 	open, err := s.compile()
 	if err != nil {
@@ -85,14 +88,15 @@ func (s *Schedule) PastBlackouts(now time.Time) []string {
 		if err != nil {
 			return true
 		}
+		// With its start moved into the distant past, a blackout leaves the present open only if it has ended.
 		b.From = "1970-01-01"
 		untilItsEnd, err := window.New(window.Config{Blackouts: []window.Blackout{b}}, "", time.UTC)
 		return err != nil || !untilItsEnd.At(now, time.Time{}).Open
 	})
 }
 
-// DroppedBlackouts returns the blackouts of was that forbid a time, now or later, which the blackouts of s allow. So a blackout
-// may get a later end or another reason. One that cannot be read here, as for lack of its time zone, counts as dropped.
+// DroppedBlackouts returns the blackouts of the earlier schedule was that s no longer covers in full, from now on. A blackout that
+// only gets a later end or another reason is not dropped. One that cannot be parsed here, as for lack of its time zone, is.
 func (s *Schedule) DroppedBlackouts(was *Schedule, now time.Time) (dropped []string, err error) {
 	if err := s.Check(); err != nil {
 		return nil, err
@@ -111,11 +115,12 @@ func (s *Schedule) DroppedBlackouts(was *Schedule, now time.Time) (dropped []str
 	return dropped, nil
 }
 
-// For returns when one machine may begin a reboot: within its own schedule and that of the group, and after its hold.
+// For returns the times at which the machine id may begin a reboot: within both its own schedule and that of the group, and after
+// its hold, if it has one. The hold is expressed as a blackout that lasts until the hold ends.
 func (s *Schedule) For(id string, own *window.Schedule, now time.Time) (*window.Schedule, error) {
 	var onHold []window.Blackout
 	if h := s.HoldOf(id, now); h != nil {
-		until := h.Until.Add(time.Second - 1) // the format cuts fractions off
+		until := h.Until.Add(time.Second - 1) // round up, because RFC 3339 cuts off fractions of a second
 		onHold = append(onHold, window.Blackout{From: "1970-01-01", To: until.Format(time.RFC3339), Reason: "on hold"})
 	}
 	open, err := s.compile(onHold...)
@@ -125,6 +130,7 @@ func (s *Schedule) For(id string, own *window.Schedule, now time.Time) (*window.
 	return own.Within(open), nil
 }
 
+// compile parses the windows and blackouts into a schedule that can be evaluated, and adds the blackouts in also.
 func (s *Schedule) compile(also ...window.Blackout) (*window.Schedule, error) {
 	all, err := window.New(window.Config{Blackouts: also}, "", time.UTC)
 	if err != nil {
@@ -155,9 +161,12 @@ func (s *Schedule) compile(also ...window.Blackout) (*window.Schedule, error) {
 
 // The time zone is required: the machines of a group, and its operators, may each have another.
 var (
-	windowPattern   = regexp.MustCompile(`^(.*(?:\d:\d\d|\d ?(?i:[ap]m)|(?i:noon|midnight))) +(\d.*?) +(\pL\S*)$`)
+	// windowPattern splits "Sat,Sun 02:00 3h Europe/Berlin" into the days with the start, the length, and the time zone.
+	windowPattern = regexp.MustCompile(`^(.*(?:\d:\d\d|\d ?(?i:[ap]m)|(?i:noon|midnight))) +(\d.*?) +(\pL\S*)$`)
+	// blackoutPattern splits "2026-12-20..2027-01-02 06:00 UTC sale" into the start, the end, the time zone and the reason.
 	blackoutPattern = regexp.MustCompile(`^(\d.*?) *(?:\.\.| to ) *(\d\S*(?: +\d[\d:]*(?: ?(?i:[ap]m))?)?) +(\pL\S*)(?: +(.*))?$`)
-	// misplacedPattern matches a reason that begins with a time or an offset, or has another blackout.
+	// misplacedPattern matches a reason that is probably a mistake: it begins with a time or an offset, or contains another
+	// blackout.
 	misplacedPattern = regexp.MustCompile(`^(?:[+-] ?\d|\d\d?(?::\d\d| ?(?i:[ap]m)\b))|\d[-./]\d+[-./]\d.*(?:\.\.| to ) *\d`)
 )
 
@@ -194,6 +203,7 @@ func parseBlackout(text string) (b window.Blackout, err error) {
 	return b, b.Check()
 }
 
+// match returns the submatches of text, or an error that tells the operator which form to write.
 func match(pattern *regexp.Regexp, text, form string) ([]string, error) {
 	if err := setting.Text(text); err != nil {
 		return nil, err
@@ -208,14 +218,15 @@ func match(pattern *regexp.Regexp, text, form string) ([]string, error) {
 	return nil, errors.New("write " + form)
 }
 
-// keeps reports whether s evidently forbids all that was does.
+// keeps reports whether s forbids everything that the earlier schedule was forbids. A full store accepts only such changes. It
+// compares only texts, so it may return false for a schedule that is in fact as strict.
 func (s *Schedule) keeps(was *Schedule) bool {
 	includes := func(all, some []string) bool {
 		return !slices.ContainsFunc(some, func(text string) bool { return !slices.Contains(all, text) })
 	}
 
 	switch {
-	case len(was.Windows) > 0 && len(s.Windows) == 0: // it is always open now
+	case len(was.Windows) > 0 && len(s.Windows) == 0: // without windows, s is always open
 		return false
 	case len(was.Windows) > 0 && !includes(was.Windows, s.Windows):
 		return false

@@ -11,6 +11,10 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/store/continuity"
 )
 
+// This file reads and changes the terms of a group or of the cluster. Each method runs an [operation] (store.go), here called t,
+// whose method change repeats a read and a conditional commit until the commit succeeds. t.ambiguous is set once a commit has got
+// no answer, and so may have taken place. t.class says whether a full store accepts the commit.
+
 // Scope has one policy and one standing: it is a group, or all groups together. It may be used
 // concurrently.
 type Scope struct {
@@ -18,9 +22,9 @@ type Scope struct {
 	prefix string // of all keys
 	group  string // "" for all groups together
 	base   string // key prefix of policy and standing
-	dryRun bool   // changes decide, and write nothing
+	dryRun bool   // changes are checked, but not written
 
-	continuity *continuity.Tracker // nil unless the scope is a group
+	continuity *continuity.Tracker // notices outages and restores of the store; nil unless the scope is a group
 }
 
 func (s *Scope) policyKey() string   { return s.base + "policy" }
@@ -39,7 +43,7 @@ func (s *Scope) rolloutsOnlyKey() string { return s.prefix + rolloutsOnly + url.
 // ignoreMissingKey exists while the group's policy has IgnoreMissing. Only operators may write it.
 func (s *Scope) ignoreMissingKey() string { return s.prefix + ignoreMissing + url.QueryEscape(s.group) }
 
-// putPolicy returns the writes of a policy.
+// putPolicy returns the writes of a policy. The settings that have keys of their own are left out of the main key.
 func (s *Scope) putPolicy(p Policy) []clientv3.Op {
 	missing, only := p.forMissing(), Policy{RolloutsOnly: p.RolloutsOnly}
 	p.CountMissing, p.ForgetAfterSeconds, p.RolloutsOnly = false, 0, false
@@ -55,7 +59,7 @@ func (s *Scope) putPolicy(p Policy) []clientv3.Op {
 	return append(ops, putPart(s.missingPolicyKey(), missing), putPart(s.rolloutsOnlyKey(), only), optOut)
 }
 
-// putPart returns the write of a part of a policy that has a key of its own. An empty part has none.
+// putPart returns the write of a part of a policy that has a key of its own. It deletes the key if the part is empty.
 func putPart(key string, part Policy) clientv3.Op {
 	if part == (Policy{}) {
 		return clientv3.OpDelete(key)
@@ -63,7 +67,7 @@ func putPart(key string, part Policy) clientv3.Op {
 	return putJSON(key, part)
 }
 
-// Terms are the configuration and the status, that is the [Policy] and the [Standing], of a group, or of all groups together.
+// Terms are the [Policy], the [Standing] and the [Schedule] of a group, or of all groups together.
 type Terms struct {
 	Policy   Policy   `json:"policy"`
 	Standing Standing `json:"standing"`
@@ -136,19 +140,21 @@ func (s *Scope) ChangeTerms(ctx context.Context, change func(*Policy, *Schedule)
 		}
 
 		changed = was
-		before := was.Policy.strictness(s.group != "") // change may write through the pointers of the policy
+		before := was.Policy.strictness(s.group != "") // taken first, because change may write through the pointers that both share
 		change(&changed.Policy, &changed.Schedule)
 		if err := changed.Policy.Check(s.group != ""); err != nil {
 			return nil, err
 		}
 
-		// The end of an opt-out must write a key, because grants in other groups notice no deletion: see requireCurrent.
+		// When a group begins to count its missing machines again, grants that are under way in other groups must fail and read
+		// again. They notice a written key, but not the deletion of the opt-out: see requireCurrent. So set CountMissing, which is
+		// written.
 		hasOptOut := was.Policy.IgnoreMissing || changed.Policy.IgnoreMissing
 		if hasOptOut && changed.Policy.CountsMissing() {
 			changed.Policy.SetCountsMissing(true)
 		}
 
-		// Stricter terms stop reboots, so a full store must accept them.
+		// A full store refuses a change that loosens any setting. It must accept all others, because they can only stop reboots.
 		t.class = startWrite
 		if !before.exceeds(changed.Policy.strictness(s.group != "")) && changed.Schedule.keeps(&was.Schedule) {
 			t.class = stopWrite
@@ -179,6 +185,7 @@ func (g *Group) ReturnWithoutSlot(ctx context.Context, r Request, now time.Time)
 	return g.changeStanding(ctx, "return", stopWrite, event, func(st *Standing) { *st = st.returnLate(r.Stage, now) })
 }
 
+// changeStanding applies change to the standing, and adds event to the history in the same transaction.
 func (s *Scope) changeStanding(ctx context.Context, what string, class writeClass, event Event, change func(*Standing), checks ...Check) error {
 	t := s.begin(ctx, what)
 	t.class = class
@@ -188,8 +195,8 @@ func (s *Scope) changeStanding(ctx context.Context, what string, class writeClas
 	}))
 }
 
-// once returns the step of [operation.change] for a change of the terms that has an event. After a commit without an answer, the
-// event tells whether it took place. A second write would undo later changes by others.
+// once wraps a change of the terms for [operation.change], so that it adds event to the history and is applied at most once. After
+// a commit without an answer, the event's key shows whether it took place. Applying it again could undo later changes by others.
 func (t *operation) once(event *Event, checks []Check, change func(Terms) ([]clientv3.Op, error)) func() ([]clientv3.Op, error) {
 	return func() ([]clientv3.Op, error) {
 		if t.ambiguous != nil {

@@ -11,6 +11,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
+// This file lets the original locksmith of CoreOS share the slots. That program reads one JSON value for each group, such as
+// {"semaphore":0,"max":1,"holders":["a"]}, changes it, and writes it back with a compare-and-swap on its index, the version number
+// of the v2 API. No such value is stored here: Read computes it from the slots, and Swap turns a new one into writes.
+
 // Semaphores presents the slots of each group as the semaphore that the locksmith of CoreOS and
 // Flatcar keeps in a node of etcd's v2 API. It translates each swap of that value into its meaning:
 // a slot taken, a slot released, or a new limit. So the machines of both programs share the same
@@ -27,8 +31,9 @@ const (
 	maxSwapped = 60 // holders that one swap adds and removes: an etcd transaction can have 128 operations
 )
 
+// semaphore is the JSON value of the original locksmith.
 type semaphore struct {
-	Free    int      `json:"semaphore"` // negative: the limit was lowered below the number of holders
+	Free    int      `json:"semaphore"` // free slots; negative if the limit was lowered below the number of holders
 	Max     int      `json:"max"`
 	Holders []string `json:"holders"` // machine ids in byte order, each once
 }
@@ -44,7 +49,7 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 	if err != nil {
 		return "", 0, err
 	}
-	// The value of CoreOS has no place for other limits: its free slots and its holders add up to its maximum.
+	// The value has no place for other limits or for machines that are down without a slot, so the state is computed without them.
 	state := v.state(g.group, nil, Limit{})
 	shown := semaphore{Free: max(0, state.Max-len(state.Holders)), Max: state.Max, Holders: []string{}}
 	if state.Pause != nil {
@@ -57,11 +62,11 @@ func (s Semaphores) Read(ctx context.Context, group string) (value string, index
 	return string(b), v.modified, err
 }
 
-// lastEvent is the read that makes Snapshot.modified the index of a group's semaphore: the transaction
-// that adds or removes a holder also writes to the history.
+// lastEvent returns the read of the newest event in the group's history. A released slot leaves no key behind, but each grant and
+// release adds an event. So with this read, Snapshot.modified grows with each change, and serves as the semaphore's index.
 func (g *Group) lastEvent() clientv3.Op { return g.newest(1, clientv3.WithKeysOnly()) }
 
-// Groups returns the groups whose semaphores differ from a new one or cannot be read.
+// Groups returns the groups that have holders, a limit other than the default, or a damaged key that stops their grants.
 func (s Semaphores) Groups(ctx context.Context) (groups []string, err error) {
 	fleet, err := NewFleet(s.Client, DefaultPrefix).Snapshot(ctx)
 	if err != nil {
@@ -95,10 +100,12 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 	}
 	t := g.begin(ctx, "swap semaphore")
 	err = t.change(func() (ops []clientv3.Op, err error) {
-		if t.ambiguous != nil { // a second swap would undo later changes by others
+		// An earlier commit got no answer, and may have taken place. Repeating the swap could undo later changes by others.
+		if t.ambiguous != nil {
 			return nil, t.ambiguous
 		}
 
+		// Read what a grant reads. Clients of the v2 API do not queue, so the rules for a direct request apply to them.
 		l := g.newLoader(Request{}, direct)
 		v, err := l.readBase(t, g.lastEvent())
 		if err != nil {
@@ -106,6 +113,8 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 		}
 		l.asking = g.joining(v, to, time.Now())
 		t.class = to.classAfter(v.group(g.group), l.asking)
+		// Only a new holder must pass the rules. They need the groups in which a default lock also counts (locateLocks), and the
+		// machines that are down without a slot (addList).
 		if len(l.asking) > 0 {
 			if err := l.locateLocks(t, v); err != nil {
 				return nil, err
@@ -115,6 +124,8 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 			}
 		}
 
+		// Commit only if nothing has changed since the read. requireCurrent notices new grants, but not releases. A release changes
+		// the semaphore too, and shows as a new event in the history.
 		t.requireCurrent(v)
 		t.require(clientv3.Compare(clientv3.ModRevision(g.historyPrefix()), "<", v.Revision+1).WithPrefix())
 		changed = v.modified
@@ -128,13 +139,16 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 	if err != nil || refusal != "" {
 		return 0, refusal, err
 	}
+	// The swap may have added events, so delete the oldest ones.
 	if t.wrote != 0 {
 		t.trim()
 	}
 	return cmp.Or(t.wrote, changed), "", nil
 }
 
-// classAfter returns the class of the swap that changes a group to s, given the machines that get a slot by it.
+// classAfter returns the [writeClass] of the swap that changes a group to s, which decides whether a full store accepts it. A swap
+// that grants a slot or raises the limit lets reboots start, and is refused. One that lowers the limit or only releases slots may
+// use the store's reserve.
 func (s semaphore) classAfter(g *GroupView, joining []Request) writeClass {
 	switch was := g.Policy.MaxOr(DefaultMax); {
 	case len(joining) > 0, s.Max > was:
@@ -157,29 +171,32 @@ func parseSemaphore(value string) (s semaphore, err error) {
 	return s, nil
 }
 
-// joining returns the requests of the machines that get a slot when the group changes from v.
+// joining returns a request for each holder in the new value that has no slot in the snapshot v.
 func (g *Group) joining(v *Snapshot, to semaphore, now time.Time) (asking []Request) {
 	for _, id := range to.Holders {
 		if _, holds := HolderOf(v.group(g.group).Holders, id); holds {
 			continue
 		}
 		want := Request{ID: id, Group: g.group, TakenBy: takenByV2, Reason: "taken through the v2 API", Since: now.UTC()}
-		v.nameMember(&want)
+		v.nameMember(&want) // notes whether the machine runs a member of the store
 		asking = append(asking, want)
 	}
 	return asking
 }
 
-// swap returns the writes that change the group from v. Machines that stay keep their records. Those that
-// are joining get their slots by the rules of [Group.Acquire].
+// swap returns the writes that change the group from the snapshot v to the new value. Holders that stay keep their records. Those
+// that are joining get their slots by the rules of [Group.Acquire].
 func (g *Group) swap(v *Snapshot, to semaphore, joining []Request, now time.Time) (ops []clientv3.Op, refused error) {
 	own := v.group(g.group)
+	// terms has the writes of the standing and the policy. They are kept apart from ops, which is counted against maxSwapped.
 	var terms []clientv3.Op
 	for _, r := range own.Holders {
 		if slices.Contains(to.Holders, r.ID) {
 			continue
 		}
 		ops = append(append(ops, g.deleteHolder(r)...), g.putRecordEvent(r, Unlocked, takenByV2, "released through the v2 API", now))
+		// Without an agent, the release is the only sign that the machine is back, so it begins the pause between machines. It is
+		// recorded for stage 0, because such clients have no stage.
 		if r.reportsNoReturn() {
 			terms = g.putReturn(own.Terms, 0, now)
 		}
@@ -191,6 +208,8 @@ func (g *Group) swap(v *Snapshot, to semaphore, joining []Request, now time.Time
 		return isHolder && !slices.Contains(to.Holders, o.ID)
 	})
 	facts.Group.Max = &to.Max
+	// A negative count says that the value has more holders than its limit on purpose, as in a semaphore that is imported after its
+	// limit was lowered. The limit is then raised to admit them all, but only for this decision: to.Max is what is stored.
 	if to.Free < 0 {
 		facts.Group.Max = new(max(to.Max, len(to.Holders)))
 	}

@@ -5,14 +5,16 @@ import (
 	"time"
 )
 
-// skewCorrector converts timestamps that other machines wrote to this machine's clock. A timestamp that appeared since the
-// last read must lie between that read and now. Otherwise the clock of its writer is wrong, and the time of this read
-// counts. At the first read only timestamps in the future are known to be wrong.
+// skewCorrector converts timestamps that other machines wrote to this machine's clock, so that a wrong clock elsewhere does not
+// shorten or prolong a wait, such as the soak. A timestamp that has appeared since the last read must lie between that read and
+// now. If it does not, the clock of its writer is wrong, and the time of this read replaces it. At the first read, only timestamps
+// in the future are known to be wrong.
 type skewCorrector struct {
 	mu       sync.Mutex
 	lastRead time.Time
 
-	// These have the local times by the timestamps in the store.
+	// These map each stored timestamp to its local time, so that later reads convert it in the same way. returns is for the returns
+	// in the standing, and holders for the times in the slots.
 	returns, holders map[time.Time]time.Time
 }
 
@@ -30,13 +32,15 @@ func (w *skewCorrector) correct(g *GroupView, now time.Time) {
 	g.Standing.Returned = w.convertReturns(g, now)
 }
 
-// noteReturns remembers when the returns of a group were first seen, and changes nothing. New holders count from a later read.
+// noteReturns remembers when the returns of a group were first seen, and does not change g. It ignores the holders, whose new
+// timestamps are left to the next call of correct.
 func (w *skewCorrector) noteReturns(g *GroupView, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.convertReturns(g, now)
 }
 
+// convertReturns returns the group's last return of each stage in local time, and makes now the time of the last read.
 func (w *skewCorrector) convertReturns(g *GroupView, now time.Time) map[int]time.Time {
 	returned, convert := map[int]time.Time{}, w.converter(&w.returns, now)
 	for stage, at := range g.Standing.Returned {
@@ -46,7 +50,8 @@ func (w *skewCorrector) convertReturns(g *GroupView, now time.Time) map[int]time
 	return returned
 }
 
-// converter returns a function that converts timestamps. Afterwards local has only those that it has converted.
+// converter returns a function that converts the timestamps of one read. local is one of the two maps. It is rebuilt from the
+// timestamps that the function is given, so that those which have left the store are dropped.
 func (w *skewCorrector) converter(local *map[time.Time]time.Time, now time.Time) func(time.Time) time.Time {
 	before := *local
 	*local = map[time.Time]time.Time{}

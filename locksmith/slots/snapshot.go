@@ -13,6 +13,9 @@ import (
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
+// This file has the [Snapshot], the decoded keys of the fleet, and the reads that fill it; decode.go does the decoding. Only
+// [Scope.Snapshot] reads everything. The other functions fill a snapshot with just the keys that their caller needs.
+
 // NewFleet returns all groups below a prefix together, which policies call the cluster.
 func NewFleet(c *clientv3.Client, prefix string) *Scope {
 	return &Scope{client: c, prefix: prefix, base: prefix + termsOfCluster}
@@ -26,7 +29,7 @@ type Snapshot struct {
 	Revision int64
 
 	modified int64 // for [Semaphores]: revision of the last change to a policy, a standing or the history; 1 if there was none
-	isStale  bool  // see [loader.noteGap]
+	isStale  bool  // the store was just unreachable, full or restored, so statuses may be out of date: see [loader.noteGap]
 
 	claims         []MemberClaim
 	lockedMachines []Machine // the entries for the default locks, if they were read apart from the list
@@ -40,8 +43,8 @@ type GroupView struct {
 	Agents  []Status  // of the machines that are alive, in key order
 
 	Machines []Machine              // the list, in key order
-	marks    map[string]missingMark // by the path of the machine
-	standIns []storedRecord         // of restarts, which are not among the holders
+	marks    map[string]missingMark // the machines that the monitor has confirmed as missing, by [Machine.path]
+	standIns []storedRecord         // copies of the slots of restarts, which earlier releases write: see standin.go
 }
 
 // Stops returns the damage that blocks all grants in a group, or nil. That is a damaged
@@ -50,14 +53,14 @@ type GroupView struct {
 func (s *Snapshot) Stops(group string) *DamagedError {
 	for _, d := range s.Damaged {
 		isOwnTerms := d.terms && slices.Contains([]string{group, ""}, d.Group)
-		if isOwnTerms || d.ID != "" {
+		if isOwnTerms || d.ID != "" { // only the damage of a holder has an ID
 			return d
 		}
 	}
 	return nil
 }
 
-// Holders returns the holders of all groups. A default lock knows its machine's group if s has the entry.
+// Holders returns the holders of all groups. To each default lock it attaches the group of its machine, if s lists that machine.
 func (s *Snapshot) Holders() (all []Record) {
 	for _, name := range slices.Sorted(maps.Keys(s.Groups)) {
 		all = append(all, s.Groups[name].Holders...)
@@ -102,16 +105,18 @@ func (t *operation) readHolders() (*Snapshot, error) {
 	return t.readSnapshot(clientv3.OpGet(t.prefix+holders, clientv3.WithPrefix()))
 }
 
-// readParts reads the terms of the cluster and some parts of the key space.
+// readParts reads the terms of the cluster and some parts of the key space. It uses an operation of its own, so its reads do not
+// become conditions of a commit of t. It starts again if the store compacts the revision between two pages.
 func (t *operation) readParts(parts ...string) (*Snapshot, error) {
 	t = NewFleet(t.client, t.prefix).begin(t.ctx, t.what)
 	for {
-		if all, err := t.readPages(parts); !storeerr.Is(err, rpctypes.ErrCompacted) { // between two pages
+		if all, err := t.readPages(parts); !storeerr.Is(err, rpctypes.ErrCompacted) {
 			return all, err
 		}
 	}
 }
 
+// readPages is one attempt of readParts. The first read fixes the revision of all pages.
 func (t *operation) readPages(parts []string) (*Snapshot, error) {
 	all, err := t.readSnapshot(t.gets()...)
 	if err != nil {
@@ -136,8 +141,8 @@ func (t *operation) readPages(parts []string) (*Snapshot, error) {
 	return all.add(t.prefix, pages...), nil
 }
 
-// readSnapshot is read for parts of the fleet. It returns a [*DamagedError] if one of them blocks the grants
-// of the operation's scope.
+// readSnapshot executes reads at one revision, and decodes the answers into a snapshot. It returns a [*DamagedError] if a value
+// that cannot be decoded blocks the grants of the operation's scope.
 func (t *operation) readSnapshot(ops ...clientv3.Op) (*Snapshot, error) {
 	answers, revision, err := t.read(ops...)
 	if err != nil {
@@ -172,6 +177,7 @@ func (t *operation) readInto(s *Snapshot, ops ...clientv3.Op) error {
 	return nil
 }
 
+// group returns the view of a group. It adds an empty one if the snapshot has none.
 func (s *Snapshot) group(name string) *GroupView {
 	if s.Groups[name] == nil {
 		s.Groups[name] = &GroupView{Holders: []Record{}, marks: map[string]missingMark{}}

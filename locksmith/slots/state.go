@@ -64,7 +64,8 @@ func (all Limits) Of(group string) Limit {
 	return l
 }
 
-// Tightest returns the limit that leaves a group the fewest free slots. Of equal ones, it prefers the group's own.
+// Tightest returns the limit that leaves a group the fewest free slots: its own, that of the cluster, or that of the home of a
+// waiting restart. Of equal ones, it prefers the group's own.
 func (all Limits) Tightest(group string) Limit {
 	limits := []Limit{all.Of(group)}
 	if all.fleet.Policy.Max != nil {
@@ -121,6 +122,7 @@ func (s *Snapshot) state(group string, down []*Obstacle, limit Limit) *State {
 		Limit: limit, Available: limit.Free(), Holders: g.Holders, Waiting: len(g.Queue), Revision: s.Revision, Schedule: g.Schedule,
 	}
 
+	// counted recognizes a machine that is down for several causes, so that each appears only once.
 	counted := newUsage()
 	for i := range g.Holders {
 		counted.add(g.Holders[i].Obstacle())
@@ -158,7 +160,7 @@ func (g *Group) State(ctx context.Context) (*State, error) {
 		return nil, t.wrap(damage)
 	}
 
-	// Load what a grant would count.
+	// Load the rest of what a grant would count: the default locks of the group's machines, and those that are down without a slot.
 	l := g.newLoader(Request{}, direct)
 	if err := l.locateLocks(t, s); err != nil {
 		return nil, err

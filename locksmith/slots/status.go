@@ -10,6 +10,10 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/window"
 )
 
+// This file has the [Status] that each agent publishes about its machine; report.go stores it. A trigger is something on the
+// machine that asks for a reboot, such as an installed update. A rollout is an operator's order to reboot, update or restart many
+// machines.
+
 // Status is what a machine's agent reports. Its key has the agent's lease: a machine
 // without a status is absent.
 type Status struct {
@@ -40,9 +44,10 @@ type Status struct {
 	Severity int `json:"severity,omitempty"`
 	// Forgotten is set by Report. It says that nobody waits for the machine although it is unhealthy: see [Group.Forget].
 	Forgotten bool `json:"forgotten,omitempty"`
-	// CountsUnhealthy is set by Report. Release e50cfaa0 takes an agent without it for an outdated one.
+	// CountsUnhealthy is always set by Report, because release e50cfaa0 treats an agent without it as outdated.
 	CountsUnhealthy bool `json:"counts_unhealthy,omitempty"`
-	// CountsByDefault is set by Report. An agent without it is outdated: see [GroupView.OutdatedAgents].
+	// CountsByDefault is always set by Report. It says that the agent counts missing and unhealthy machines as down by default. An
+	// agent without it is outdated: see [GroupView.OutdatedAgents].
 	CountsByDefault bool `json:"counts_by_default,omitempty"`
 	// NextKernel is the kernel that the requested reboot is for, if the agent knows it.
 	NextKernel string `json:"next_kernel,omitempty"`
@@ -51,12 +56,12 @@ type Status struct {
 	PreviousBoot string `json:"previous_boot,omitempty"`
 	// Spent says that the machine has had its reboot for Wanted, so that later stages do not wait for it.
 	Spent bool `json:"spent,omitempty"`
-	// Undecided says that the agent does not know yet whether a reboot is requested. Later stages wait, and Report keeps
-	// what the list says.
+	// Undecided says that the agent does not know yet whether a reboot is requested. Later stages wait, and Report takes Wanted
+	// from the machine's entry in the list.
 	Undecided bool `json:"undecided,omitempty"`
 	// Notifies says that the agent has a webhook, and so can tell people about its group.
 	Notifies bool `json:"notifies,omitempty"`
-	// Reasons are the values whose sentences are in Blocked. For agents of earlier releases, [DecodeStatus] fills them in.
+	// Reasons is Blocked in a form that programs can read. For agents of earlier releases, [DecodeStatus] derives it from Blocked.
 	Reasons reason.List `json:"reasons,omitempty"`
 	// OnlyRollouts says that only rollouts request the reboot of Wanted, so that it ends when they are canceled.
 	OnlyRollouts bool `json:"only_rollouts,omitempty"`
@@ -100,7 +105,7 @@ type Consent struct {
 	Restart      []string `json:"restart,omitempty"`       // full names of units
 	Update       string   `json:"update,omitempty"`        // the unit that updates the machine; "": none
 	WithoutUsers bool     `json:"without_users,omitempty"` // also if the store has no users
-	Obstacle     string   `json:"obstacle,omitempty"`      // why the agent cannot follow any, whatever it allows
+	Obstacle     string   `json:"obstacle,omitempty"`      // why the agent cannot follow any rollout, whatever it allows
 
 	// KnowsUpdates is always set, because release e50cfaa0 starts no update on an agent without it.
 	KnowsUpdates bool `json:"knows_updates,omitempty"`
@@ -116,15 +121,17 @@ type Consent struct {
 // NeedsReboot reports whether a trigger of the machine asks for a reboot that the machine has not had.
 func (s *Status) NeedsReboot() bool { return s.Wanted != "" && !s.Spent && !s.OnlyRollouts }
 
-// asksForReboot reports whether the machine has a request that it means to follow. With Policy.RolloutsOnly, an operator decides who goes.
+// asksForReboot reports whether the machine wants a reboot and will ask for a slot by itself. Under Policy.RolloutsOnly it does
+// not: it waits until an operator starts a rollout.
 func (s *Status) asksForReboot() bool {
 	return s.Wanted != "" && !s.Spent && !s.Reasons.Has(reason.AwaitsRollout)
 }
 
 func (s *Status) isUnhealthy() bool { return s.Unhealthy || s.State == AgentFailed }
 
-// OutdatedAgents names the group's agents that are too old for a mixed fleet. Such an agent goes down beside crashed and unhealthy
-// machines. The view may be nil. It must come from a whole snapshot, because samples do not tell the release.
+// OutdatedAgents names the group's agents that are too old to run beside current ones: such an agent reboots although other
+// machines have crashed or are unhealthy. The view may be nil. It must come from [Scope.Snapshot], because the shortened statuses
+// that a grant reads (presence.go) lack CountsByDefault.
 func (v *GroupView) OutdatedAgents() (names []string) {
 	if v == nil {
 		return nil

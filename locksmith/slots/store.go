@@ -34,9 +34,9 @@ const (
 type writeClass int
 
 const (
-	startWrite   writeClass = iota // it is refused
-	stopWrite                      // it uses the reserve of coordd: it ends a reboot, or stops others
-	releaseWrite                   // like stopWrite. If that is refused too, it makes only its deletions
+	startWrite   writeClass = iota // may let a reboot start, and is refused
+	stopWrite                      // ends or stops reboots, and may use the space that coordd reserves for that
+	releaseWrite                   // like stopWrite, but if that is refused too, only its deletions are committed
 )
 
 // operation is one read or change of the store, with all its attempts.
@@ -52,6 +52,7 @@ type operation struct {
 	wrote      int64          // revision of the commit that took place
 }
 
+// begin starts an operation. what describes it in errors, such as "set policy".
 func (s *Scope) begin(ctx context.Context, what string) *operation {
 	return &operation{Scope: s, ctx: ctx, what: what, delay: minBackoff}
 }
@@ -64,9 +65,10 @@ func Txn(ctx context.Context, c *clientv3.Client, what string, conditions []clie
 	return t.commit(ops)
 }
 
-// change commits the writes that decide returns, on the condition that each single key that decide has
-// read is unchanged. For a range, decide must call require. If another writer was faster, or an attempt
-// without an answer, change calls decide again. It ends when decide returns no writes.
+// change calls decide, which reads through t, and commits the writes that it returns. Each single key that decide has read must be
+// unchanged at the commit. For a range, decide must add a condition itself, with require. If a condition fails, change calls decide
+// again: either another writer was faster, or an earlier attempt took place although it got no answer. change ends after a
+// successful commit, after an error, or when decide returns no writes.
 func (t *operation) change(decide func() ([]clientv3.Op, error)) error {
 	for {
 		t.conditions = nil
@@ -96,6 +98,7 @@ func (t *operation) commit(ops []clientv3.Op) (*clientv3.TxnResponse, error) {
 	}
 	for {
 		resp, repeated, err := t.send(ctx, t.conditions, ops...)
+		// One of several copies may have taken place, even if the copy that answered found its conditions false.
 		if repeated {
 			t.ambiguous = t.wrap(context.DeadlineExceeded)
 		}
@@ -109,10 +112,11 @@ func (t *operation) commit(ops []clientv3.Op) (*clientv3.TxnResponse, error) {
 	}
 }
 
+// require adds a condition to the next commit.
 func (t *operation) require(condition clientv3.Cmp) { t.conditions = append(t.conditions, condition) }
 
-// read reads everything at one revision, linearizably. It needs at least one read: etcd answers a transaction
-// with only conditions from the state of one member.
+// read executes reads at one revision, linearizably. Each read of a single key adds the condition to the next commit that the key
+// is unchanged. ops must not be empty: etcd answers a transaction without reads from the state of one member, which may be behind.
 func (t *operation) read(ops ...clientv3.Op) (answers []*pb.RangeResponse, revision int64, err error) {
 	resp, err := t.fetch(ops...)
 	if err != nil {
@@ -162,8 +166,8 @@ func first(found *pb.RangeResponse) *mvccpb.KeyValue {
 	return found.Kvs[0]
 }
 
-// send is one attempt of a transaction, which leaves a member that does not respond. repeated reports that it has sent
-// copies.
+// send is one attempt of a transaction. If a member is slow to answer, [recipes.Hedge] sends further copies of the transaction, and
+// repeated reports that.
 func (t *operation) send(ctx context.Context, conditions []clientv3.Cmp, ops ...clientv3.Op) (_ *clientv3.TxnResponse, repeated bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -173,17 +177,18 @@ func (t *operation) send(ctx context.Context, conditions []clientv3.Cmp, ops ...
 		copies.Add(1)
 		return t.client.Txn(ctx).If(conditions...).Then(ops...).Commit()
 	})
-	if t.continuity != nil {
+	if t.continuity != nil { // it detects outages and restores of the store from the answers
 		t.continuity.Observe(sent, resp, err)
 	}
-	if storeerr.Is(err, rpctypes.ErrPermissionDenied) && t.base != "" { // callers of Txn know their keys better
+	// Say which role would permit the request. base is empty only for [Txn], whose keys this package does not know.
+	if storeerr.Is(err, rpctypes.ErrPermissionDenied) && t.base != "" {
 		err = withNeededRole(err, t.prefix, ops)
 	}
 	return resp, copies.Load() > 1, err
 }
 
-// backOff waits after a transient error of the store. It returns every other error, and this one too when the
-// context ends.
+// backOff waits after a transient error of the store, and returns nil so that the caller tries again. It returns an error if err is
+// not transient, or if the context ends.
 func (t *operation) backOff(err error) error {
 	if t.ctx.Err() == nil && !storeerr.IsTransient(err) {
 		return t.wrap(err)
@@ -199,8 +204,9 @@ func (t *operation) backOff(err error) error {
 	return t.wrap(err)
 }
 
+// wrap adds the scope and the description of the operation to an error.
 func (t *operation) wrap(err error) error {
-	if t.base == "" { // of Txn
+	if t.base == "" { // the operation is of Txn, and has no scope
 		return fmt.Errorf("%s: %w", t.what, err)
 	}
 	if t.group == "" {

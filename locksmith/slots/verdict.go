@@ -50,14 +50,15 @@ type RefusedError struct {
 	Group    string      // whose pause, schedule or limit refuses; "" for the cluster
 
 	Max int // the limit, for RefusedFull and RefusedCluster
-	// InvolvesDefaultLock says of RefusedFull that a default lock counts outside its group: a holder's, or the refused one.
+	// InvolvesDefaultLock is for RefusedFull. It says that the refused request, or a holder in its way, is a default lock that also
+	// counts in the group of its machine.
 	InvolvesDefaultLock bool
 
-	subject string // of its reason: the kernel that no canary has run, or the damaged key
-	window  string // of RefusedClosed: the detail of its reason
+	subject string // for Reason: the kernel that no canary has run, or the damaged key
+	window  string // for the Reason of RefusedClosed: why it is closed, and when it opens
 
-	// These say which machines further back in the queue the same rule refuses, so that [Turns.Admit] need not ask about them.
-	// A rule may leave them unset.
+	// These say which machines further back in the queue the same rule refuses, so that [Turns.Admit] need not judge them: all if
+	// stopsQueue is set, and otherwise those for which alsoRefuses returns true. A rule may leave both unset.
 	stopsQueue  bool
 	alsoRefuses func(*Request) bool
 }
@@ -72,7 +73,8 @@ func (e *RefusedError) Reason() reason.Reason {
 }
 
 func (e *RefusedError) Error() string {
-	// A number of slots explains the refusal only if each machine in the way holds one of them.
+	// The short text "1 held of at most 1" explains a full group only if each machine in the way holds an ordinary slot of it. If
+	// one is down without a slot, or is a restart or a default lock, use Why, which names the machines.
 	isIndirect := func(o *Obstacle) bool { return o.Slot == nil || o.Slot.Home != "" }
 	needsNames := e.InvolvesDefaultLock || slices.ContainsFunc(e.WaitsFor, isIndirect)
 	if e.Kind == RefusedFull && !needsNames {
