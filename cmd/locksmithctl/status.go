@@ -52,8 +52,8 @@ func (s *session) noteObstacles(state *slots.State) {
 	if closed := state.Schedule.Closed(time.Now()); closed != nil {
 		s.note("Note: " + line.Printable(closed.Why))
 	}
-	if state.Limit.Group != state.Group {
-		s.note("Note: " + line.Printable(state.Limit.String()))
+	if limit := state.OtherLimit(); limit != "" {
+		s.note("Note: " + line.Printable(limit))
 	}
 	if len(state.AlsoDown) > 0 {
 		s.note("Down besides the holders: " + line.Printable(state.WhoElseIsDown()))

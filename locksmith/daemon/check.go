@@ -235,7 +235,10 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 	} else if warning != "" {
 		say("group", "%s", warning)
 	}
-	say("slot", "%d of %d free, %d machines waiting", state.Available, state.Max, state.Waiting)
+	say("slot", "%d of %d free, %d machines waiting", state.Available, state.Limit.Max, state.Waiting)
+	if limit := state.OtherLimit(); limit != "" {
+		say("slot", "%s", limit)
+	}
 	if len(state.AlsoDown) > 0 {
 		say("slot", "down besides the holders: %s", state.WhoElseIsDown())
 	}

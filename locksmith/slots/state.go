@@ -11,7 +11,7 @@ import (
 )
 
 // This file sums up a group for people: how many slots are free, and under which limit. It counts the machines that are down
-// in the same way as a grant does, so that a summary never shows a free slot which the limits would refuse.
+// in the same way as a grant does. A free slot may still be only for machines of some zones, and then the summary says so.
 
 // Limit is the limit of a group or of the cluster, and how much of it is in use.
 type Limit struct {
@@ -19,22 +19,41 @@ type Limit struct {
 	Max         int    `json:"max"`
 	Taken       int    `json:"taken"`                  // the machines that count as down. They may be more than Max
 	WithoutSlot int    `json:"without_slot,omitempty"` // those of them that are silent, missing or unhealthy
+
+	// These are the zone limits of a [Policy], while they may keep some machines from a free slot. Otherwise they are 0.
+	PerZone int `json:"per_zone,omitempty"`
+	Zones   int `json:"zones,omitempty"`
 }
 
 // Free returns how many further machines may go down.
 func (l Limit) Free() int { return max(0, l.Max-l.Taken) }
 
-// Usage returns a text such as "1 of 2 slots taken".
-func (l Limit) Usage() string { return fmt.Sprintf("%d of %d slots taken", l.Taken, l.Max) }
-
-// String is Usage with the owner of the limit.
+// String returns a text such as "1 of 2 slots taken in group web".
 func (l Limit) String() string {
-	text := l.Usage() + " in the cluster"
-	if l.Group != "" {
-		text = l.Usage() + " in group " + l.Group
+	if l.Group == "" {
+		return l.describe(" in the cluster")
 	}
+	return l.describe(" in group " + l.Group)
+}
+
+// In is String for a summary of one group. It does not repeat the name of that group.
+func (l Limit) In(group string) string {
+	if l.Group == group {
+		return l.describe("")
+	}
+	return l.String()
+}
+
+func (l Limit) describe(owner string) string {
+	text := fmt.Sprintf("%d of %d slots taken%s", l.Taken, l.Max, owner)
 	if l.WithoutSlot > 0 {
 		text += fmt.Sprintf(" (%d down without a slot)", l.WithoutSlot)
+	}
+	if l.PerZone > 0 {
+		text += fmt.Sprintf(" (at most %d per zone)", l.PerZone)
+	}
+	if l.Zones > 0 {
+		text += fmt.Sprintf(" (zones at a time: at most %d)", l.Zones)
 	}
 	return text
 }
@@ -84,7 +103,23 @@ func (all Limits) Tightest(group string) Limit {
 			limits = append(limits, home)
 		}
 	}
-	return slices.MinFunc(limits, func(a, b Limit) int { return cmp.Compare(a.Free(), b.Free()) })
+
+	tightest := slices.MinFunc(limits, func(a, b Limit) int { return cmp.Compare(a.Free(), b.Free()) })
+	if tightest.Free() > 0 {
+		tightest.addZoneLimits(all.fleet.Rules(group).Group, all.Of(group))
+		tightest.addZoneLimits(all.fleet.Policy, all.Of(""))
+	}
+	return tightest
+}
+
+// addZoneLimits adds the zone limits of a policy where they are the stricter ones. They refuse nobody while no machine is down.
+func (l *Limit) addZoneLimits(p Policy, used Limit) {
+	if used.Taken == 0 {
+		return
+	}
+
+	stricter := func(a, b int) int { return min(cmp.Or(a, b), cmp.Or(b, a)) } // 0 is no limit
+	l.PerZone, l.Zones = stricter(l.PerZone, p.PerZone), stricter(l.Zones, p.Zones)
 }
 
 // State sums up the slots of a group at one revision of the store.
@@ -136,6 +171,15 @@ func (s *Snapshot) state(group string, down []*Obstacle, limit Limit) *State {
 	return state
 }
 
+// OtherLimit describes the limit that applies, or returns "" if Available and Max say it all.
+func (s *State) OtherLimit() string {
+	hasZoneLimit := s.Limit.PerZone > 0 || s.Limit.Zones > 0
+	if s.Limit.Group == s.Group && !hasZoneLimit {
+		return ""
+	}
+	return s.Limit.String()
+}
+
 // WhoElseIsDown names the machines of AlsoDown, and why they count. It may end with the command that forgets one.
 func (s *State) WhoElseIsDown() string {
 	down := newUsage()
@@ -144,6 +188,9 @@ func (s *State) WhoElseIsDown() string {
 	}
 	return down.String()
 }
+
+// maxQueueSummed is how many entries of a queue [Group.State] reads, to learn in which other groups its restarts count.
+const maxQueueSummed = 100
 
 // State reads the group, linearizably. A holder of another group that cannot be read is no error.
 func (g *Group) State(ctx context.Context) (*State, error) {
@@ -164,6 +211,11 @@ func (g *Group) State(ctx context.Context) (*State, error) {
 	l := g.newLoader(Request{}, direct)
 	if err := l.locateLocks(t, s); err != nil {
 		return nil, err
+	}
+	if found[0].Count > 0 {
+		if err := l.addQueue(t, s, clientv3.OpGet(g.keysOf(queues), clientv3.WithPrefix(), clientv3.WithLimit(maxQueueSummed))); err != nil {
+			return nil, err
+		}
 	}
 	if err := l.addList(t, s); err != nil {
 		return nil, err
