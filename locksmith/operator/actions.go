@@ -8,6 +8,15 @@
 //	render   plans and reports as text
 //	notify   problems as messages to a webhook
 //	webapi   plans, reports and actions as routes
+//
+// The actions use these terms:
+//
+//   - A slot is the permission to go down for a reboot, an update or the restart of a unit. Its holder keeps it until it is healthy
+//     again, or until an operator unlocks it.
+//   - A rollout asks a fixed list of machines to reboot, to update (Update is set) or to restart a systemd unit (Unit is set).
+//   - Machines go in stages. The machines of earlier stages are the canaries, and the soak is how long later stages wait after them.
+//   - A pause stops a group, the cluster or a rollout. A hold keeps one machine up for some time.
+//   - To forget a missing or unhealthy machine makes the others stop waiting for it.
 package operator
 
 import (
@@ -15,14 +24,15 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Actions changes a fleet in the name of one person. In a dry run, both Reports and Group must be in a dry run.
+// Actions changes a fleet in the name of one person. For a dry run, the caller must put both Reports and Group into their dry-run
+// mode.
 type Actions struct {
 	Reports *report.Reader
 	Group   *slots.Group // the actions on rollouts do not use it
 	By      string       // who acts, for the history
-	Seen    Seen         // what they based the action on
+	Seen    Seen         // the state on which that person based the action
 
-	IsGroupNamed bool // they have chosen Group, and not left it to a default
+	IsGroupNamed bool // that person has chosen Group, and not left it to a default
 }
 
 // Remarks accompany the result of an action. An action does not fail if the store withholds the facts for a remark.

@@ -10,8 +10,9 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// A machine may have a slot of its own group, a default lock that counts there too, or both: see [slots.Request.IsDefaultLock].
-// One unlock releases one of them, because they may have different owners.
+// This file decides which slot an unlock releases. A lock command may take a slot in the default group although its machine belongs
+// to another group. Such a default lock counts in the machine's group too. So a machine may have a slot of its own group, a default
+// lock, or both. One unlock releases only one of them, because they may have different owners.
 
 // slotToUnlock returns the slot that a request means, and the machine's other slot, which may be nil.
 func (a *Actions) slotToUnlock(ctx context.Context, q UnlockRequest) (slot, other *slots.Slot, err error) {
@@ -32,7 +33,8 @@ func (a *Actions) slotToUnlock(ctx context.Context, q UnlockRequest) (slot, othe
 		return own, nil, err
 	}
 
-	// The unlock at the end of a script must not free the slot of an agent, whose machine may be down.
+	// The machine has both. An unlock that names no group is typically the end of a script that took the default lock. It must not
+	// free the slot of an agent, whose machine may be down. A fence, the number of a grant, can also select the default lock.
 	endsLock := q.IsGroupImplied && own.Record.TakenBy != slots.TakenByOperator
 	if endsLock || q.Fence == lock.Fence() {
 		return lock, own, nil

@@ -15,7 +15,7 @@ import (
 // A claim says which machine runs a member of the store, so that its reboot can wait for the quorum. This file lists the claims
 // for an operator, and warns of those that may name the wrong machine.
 
-// Roster returns the members of the store with the machines that claim to run them. Its methods change the claims.
+// Roster returns the members of the store with the machines that claim to run them. The methods of the result change the claims.
 func (a *Actions) Roster(ctx context.Context, store *clientv3.Client) (*quorum.Roster, error) {
 	return quorum.ReadRoster(ctx, store, a.Group.Fleet)
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// This file pauses and resumes the reboots of a group or of the whole cluster.
+// This file pauses and resumes the reboots of a group or of the whole cluster. The store keeps only one pause for each, so a second
+// pause is joined with the first: the result has both reasons, and only a forced resume ends it.
 
 // Paused is a new pause of a group or of the cluster.
 type Paused struct {
@@ -18,7 +19,8 @@ type Paused struct {
 	report.Caveats
 }
 
-// UnusedGroupError says that a pause is stored, but stops no machine, although the operator has not chosen its group.
+// UnusedGroupError says that the operator has probably paused the wrong group. They named no group, and the one that was paused by
+// default has no machines, while other groups continue to reboot. The pause is stored nevertheless.
 type UnusedGroupError struct {
 	Group  string
 	Others []string // whose machines may still reboot
@@ -28,8 +30,8 @@ func (e *UnusedGroupError) Error() string {
 	return "group " + e.Group + " is paused, but it has no machines. These groups continue rebooting: " + line.Few(e.Others, ", ", maxNames)
 }
 
-// Pause stops the grants of the group, or of the cluster. It reads the fleet only afterwards, so as not to delay the pause.
-// After an [*UnusedGroupError], the pause is in effect nevertheless.
+// Pause stops the group, or the cluster, from granting slots. It reads the fleet for its warnings only afterwards, so as not to delay
+// the pause. After an [*UnusedGroupError], the pause is in effect nevertheless.
 func (a *Actions) Pause(ctx context.Context, cluster bool, reason string) (*Paused, error) {
 	pause := slots.Pause{By: a.By, Reason: reason, Since: time.Now().UTC()}
 	var earlier *slots.Pause
@@ -69,7 +71,7 @@ func joinWarnings(earlier, now *slots.Pause) []string {
 	return []string{"it was already paused " + earlier.Origin() + ". That reason is kept, so a resume must now be forced, and ends both pauses"}
 }
 
-// Resumed is the standing of a group or of the cluster before a resume.
+// Resumed is the result of a resume. Its Standing has the pause and the count of failures as they were before the resume.
 type Resumed struct {
 	slots.Standing
 	Remarks
@@ -78,8 +80,8 @@ type Resumed struct {
 // HasEffect reports whether there was a pause or a count of failures to end.
 func (r *Resumed) HasEffect() bool { return r.Pause != nil || r.Failures > 0 }
 
-// Resume ends a pause, and resets the circuit breaker. Its notes name the pauses that remain. Without force, it returns
-// [ErrJoinedPause] for a pause that stands for several.
+// Resume ends a pause, and resets the circuit breaker, which counts the failed reboots in a row. Its notes name the pauses that
+// remain. Without force, it returns [ErrJoinedPause] for a joined pause.
 func (a *Actions) Resume(ctx context.Context, cluster, force bool) (*Resumed, error) {
 	terms, err := a.scope(cluster).Terms(ctx)
 	if err != nil {
@@ -87,11 +89,14 @@ func (a *Actions) Resume(ctx context.Context, cluster, force bool) (*Resumed, er
 	}
 
 	result := &Resumed{Standing: terms.Standing}
+	// A pause is identified by the time at which it began. End only the pause that the operator saw or, if they gave none, the one
+	// that was just read. A newer pause must not end unnoticed, and the result must name the pause that did end.
 	since := a.Seen.Since
 	if since == nil && result.Pause != nil {
-		since = &result.Pause.Since // the result must name the pause that ends
+		since = &result.Pause.Since
 	}
 
+	// If the operator saw a pause that is gone, go on all the same, so that checkSamePause tells them.
 	if result.HasEffect() || since != nil {
 		err := a.scope(cluster).Resume(ctx, a.By, time.Now(), func(current slots.Terms) error {
 			if err := checkSamePause(since, current.Standing.Pause); err != nil {

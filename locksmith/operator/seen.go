@@ -18,7 +18,7 @@ type Seen struct {
 
 // ChangedError says that an action was refused because somebody else was faster.
 type ChangedError struct {
-	what string // has happened
+	what string // what has happened in the meantime
 }
 
 func (e *ChangedError) Error() string {
@@ -27,7 +27,8 @@ func (e *ChangedError) Error() string {
 
 func changed(format string, args ...any) error { return &ChangedError{fmt.Sprintf(format, args...)} }
 
-// checkSamePause refuses to end the current pause unless it is the one that began at since. Both are nil if there is none.
+// checkSamePause refuses to end the current pause unless it is the one that began at since. since is nil if no pause was seen, and
+// current is nil if there is no pause.
 func checkSamePause(since *time.Time, current *slots.Pause) error {
 	if current == nil {
 		if since != nil {

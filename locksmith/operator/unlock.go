@@ -22,7 +22,7 @@ const previewTimeout = 2 * time.Second
 type UnlockRequest struct {
 	Machine string // an id or a host name
 	Reason  string
-	Fence   int64 // that the slot must have; 0: any
+	Fence   int64 // release the slot only if it has this fence, the number of its grant; 0: any
 	Force   bool  // also remove a record that cannot be read
 
 	// IsGroupImplied says that the caller has not chosen the group, so it may mean a lock that was taken in the default group.
@@ -61,7 +61,7 @@ func (a *Actions) Unlock(ctx context.Context, q UnlockRequest) (*Unlocked, error
 	}
 
 	result := &Unlocked{Record: &record, ID: record.ID}
-	result.Notes = a.whoGoesNext(ctx, &record) // afterwards, the next machine may have left the queue already
+	result.Notes = a.whoGoesNext(ctx, &record) // ask first: after the unlock, the next machine may have left the queue
 	if err := slot.Unlock(ctx, a.By, q.Reason, time.Now()); err != nil {
 		return nil, err
 	}
@@ -71,6 +71,7 @@ func (a *Actions) Unlock(ctx context.Context, q UnlockRequest) (*Unlocked, error
 		result.Warnings = stillAwaited(after, a.Group.Name(), record.ID, time.Now())
 	}
 	result.Warnings = append(result.Warnings, a.unfinishedUpdate(ctx, &record)...)
+	// The machine had two slots that count in this group, and only one was released.
 	if other != nil {
 		r := &other.Record
 		result.Warnings = append(result.Warnings, r.Name()+" still has a slot of group "+r.Group+"; "+r.HowToRelease())
@@ -119,7 +120,7 @@ func stillAwaited(fleet *slots.Snapshot, group, id string, now time.Time) (warni
 	return warnings
 }
 
-// unfinishedUpdate warns that a released slot has covered an update which runs or has failed.
+// unfinishedUpdate warns if the released slot belonged to an update that still runs or has failed.
 func (a *Actions) unfinishedUpdate(ctx context.Context, r *slots.Record) (warnings []string) {
 	if r.Phase == slots.Updating {
 		warnings = append(warnings, "this does not stop the update of "+r.Name()+

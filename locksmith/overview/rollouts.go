@@ -39,7 +39,9 @@ func (o *Overview) addRollout(r *report.Report) {
 		})
 	}
 
-	// Hundreds of machines may refuse a rollout for one reason. Unless they have problems of their own, that is one cause.
+	// Hundreds of machines may refuse a rollout for one reason, and should show as one cause. So give one root to the machines with
+	// the same kind of problem and the same text. A problem whose root is in the overview already keeps it, and is shown with that
+	// one.
 	isKnown := map[string]bool{}
 	for _, p := range o.Problems {
 		isKnown[p.Root] = true
@@ -53,6 +55,7 @@ func (o *Overview) addRollout(r *report.Report) {
 		}
 	}
 
+	// Turn each into a problem of the rollout, whose text begins with the names of the machines.
 	for _, p := range problems {
 		if who := cmp.Or(line.Few(names[p.Root], ", ", maxNames), p.Name()); who != "" {
 			p.Why = who + ": " + p.Why
@@ -70,6 +73,7 @@ func (o *Overview) addRollout(r *report.Report) {
 	}
 }
 
+// addDamagedRollout adds a rollout that has an unreadable key. It counts as stuck.
 func (o *Overview) addDamagedRollout(r *rollout.Rollout, damage *slots.DamagedError) {
 	o.Rollouts = append(o.Rollouts, Rollout{ID: r.ID, Group: r.Group, State: string(report.Stuck), Progress: "unreadable"})
 	o.Problems = append(o.Problems, report.Problem{

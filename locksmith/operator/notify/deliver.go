@@ -12,7 +12,8 @@ import (
 // This file empties the outboxes into the webhook. It keeps the order of the events, limits their rate, and obeys Retry-After.
 // An event that the webhook will never accept must not block those behind it, and yet wrong settings must not lose any.
 
-// keepRefused is how long an event stays that others pass, if the status of the answer does not blame its content.
+// keepRefused is how long an event is kept that the webhook refuses while it accepts others. If the HTTP status blames the content of
+// the event, it is dropped without this wait.
 const keepRefused = 24 * time.Hour
 
 // deliverAll sends the outboxes of groups. A refusal in one does not hold back the others.

@@ -9,9 +9,10 @@
 // In each round a notifier derives facts from the store, as package report judges it. Those that the ledger does not have
 // become events in its outbox. Only then are they sent, oldest first, and an event leaves the outbox after the webhook has
 // accepted it. So it arrives at least once, always with the same ID, whichever agent crashes. The exception is an event
-// that the webhook refuses while it accepts others: those pass it, and it ends in the log.
+// that the webhook keeps refusing while it accepts others. Later events overtake it, and in the end it is logged and dropped.
 //
-// Nothing here is read by an agent's state machine or compared by a grant. The URL never leaves [Send].
+// Notifications cannot affect reboots: neither an agent's state machine nor the grant of a slot reads these keys. The URL of
+// the webhook may contain a secret, so [Send] keeps it out of its errors.
 //
 // # Terms
 //

@@ -17,6 +17,7 @@ import (
 
 // This file decides what is worth a message. It turns the plan of a group, the reports of its rollouts and its history into facts, and
 // gives each a scope, so that a lasting problem is told once. The package comment defines these terms.
+// The ledger (ledger.go) remembers which facts were told. digest makes the short keys by which it knows scopes and facts.
 
 // findings are the facts about one group at one moment. Add the rollouts first: a problem of one of their machines is told as part of
 // the rollout, and not a second time by itself.
@@ -24,7 +25,7 @@ type findings struct {
 	group  string
 	now    time.Time
 	facts  []fact
-	scopes map[string]bool // those that have not ended
+	scopes map[string]bool // the scopes that have not ended; the ledger forgets the facts of all others
 
 	inRollout machine.Index[bool]      // the machines whose reboot a rollout waits for
 	lastIn    machine.Index[time.Time] // when each was last in a rollout; kept from round to round
@@ -37,7 +38,7 @@ func newFindings(group string, now time.Time, lastIn machine.Index[time.Time]) *
 	return &findings{group: group, now: now, scopes: map[string]bool{}, inRollout: machine.Index[bool]{}, lastIn: lastIn}
 }
 
-// add adds a fact. Without an event, it counts as told, and causes no message.
+// add adds a fact, which is known by its scope and its name. If e is nil, the fact is recorded as told but causes no message.
 func (f *findings) add(scope, name string, e *Event) {
 	f.scopes[scope] = true
 	f.facts = append(f.facts, fact{scope, name, e})
@@ -49,8 +50,9 @@ func (f *findings) event(kind Kind, rollout, summary string, problems ...report.
 	return e
 }
 
-// machineScope returns the scope of a problem outside of rollouts. That of a missing machine lasts until it responds, and that
-// of the others until it needs no reboot: a drain that fails every five minutes is told once.
+// machineScope returns the scope of a machine's problem outside of rollouts. For a missing machine, the scope lasts until the machine
+// responds. For any other kind of problem, it lasts until the machine is in service and needs no reboot. So a drain that fails every
+// five minutes is told once.
 func machineScope(kind report.Kind, id, hostname string) string {
 	if kind == report.KindMissing {
 		return digest("missing", id, strings.ToLower(hostname))
@@ -58,15 +60,17 @@ func machineScope(kind report.Kind, id, hostname string) string {
 	return digest("reboot", id, strings.ToLower(hostname))
 }
 
-// addPlan adds the machines that need a person, and the circuit breaker.
+// addPlan adds the machines that need a person. It also adds the circuit breaker if that has paused the group after too many
+// failures.
 func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 	for i := range p.Machines {
 		m := &p.Machines[i]
-		if m.IsGuestOf(f.group) { // a restart is told in its machine's group
+		if m.IsGuestOf(f.group) { // it only has a slot here, and its own group tells about it
 			continue
 		}
 
-		// Keep the machine's scopes open, even if it has no problem at this moment.
+		// Keep the machine's scopes open even if it has no problem at this moment, so that a problem that returns is not told again.
+		// All kinds of problem but KindMissing share one scope, for which KindFailed stands here.
 		if m.IsAbsent() {
 			f.scopes[machineScope(report.KindMissing, m.ID, m.Hostname)] = true
 		}
@@ -76,7 +80,8 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 			f.scopes[machineScope(report.KindFailed, m.ID, m.Hostname)] = true
 		}
 
-		// A machine whose rollout has just ended may still report that it waits for it.
+		// A machine whose rollout has just ended may still report that it needs that reboot and cannot have it (the standing Kept).
+		// Give its agent leaveTime to notice the end.
 		isLeaving := m.Standing == plan.Kept && f.now.Sub(f.lastIn.Get(m.Identity())) < leaveTime
 		for _, problem := range report.Diagnose(f.group, m, stuckAfter, f.now) {
 			if problem.IsUrgent() && !isLeaving {
@@ -101,7 +106,8 @@ func (f *findings) addProblem(p *report.Problem) {
 	}
 }
 
-// addHistory adds the failures after a revision, which may have ended between two rounds. It returns the revision of the last.
+// addHistory adds the failures in the group's history after the revision after. The plan alone would miss a failure that began and
+// ended between two rounds. addHistory returns the revision of the last failure, or 0 if there is none.
 func (f *findings) addHistory(events []slots.Event, after int64) (last int64) {
 	for _, e := range events {
 		p := &report.Problem{Kind: report.KindFailed, ID: e.ID, Hostname: e.Hostname, Since: e.Time}
@@ -110,11 +116,12 @@ func (f *findings) addHistory(events []slots.Event, after int64) (last int64) {
 			continue
 		case e.Kind == slots.Failed && e.StayedUp:
 			p.Because(reason.StayedUp, "it has not rebooted: "+e.Reason)
-		case e.Kind == slots.Failed && e.Updated: // the reason says so
+		// e.Reason already mentions the update.
+		case e.Kind == slots.Failed && e.Updated:
 			p.Because(reason.Other, e.Reason)
 		case e.Kind == slots.Failed:
 			p.Because(reason.Unhealthy, e.Reason)
-		case e.Kind == slots.Ended:
+		case e.Kind == slots.Ended: // a policy has taken the slot away from its holder
 			p.Kind = report.KindStuck
 			p.Because(reason.SlotLost, "the policy "+e.By+" has released its slot: "+e.Reason)
 		default:
@@ -137,8 +144,8 @@ const maxAge = 24 * time.Hour
 
 func rolloutScope(id string) string { return digest("rollout", id) }
 
-// addRollout adds the start of a rollout, the problems of its machines, and its outcome. Unless isSettled, it is too early to
-// say that the rollout has halted.
+// addRollout adds the start of a rollout, the problems of its machines, and its outcome. isSettled says that the previous round
+// already saw the rollout halted. Only then is a halt told, because agents need a moment after a retry.
 func (f *findings) addRollout(r *report.Report, l *ledger, isSettled bool) {
 	scope := rolloutScope(r.ID)
 
@@ -161,7 +168,7 @@ func (f *findings) addRollout(r *report.Report, l *ledger, isSettled bool) {
 	switch {
 	case r.State.IsOver():
 		f.add(scope, over, outcome)
-	case r.State == report.Stuck && isOnlyPaused: // an operator has decided that, or the event breakerOpen tells of it
+	case r.State == report.Stuck && isOnlyPaused: // no message: an operator has paused, or breakerOpen tells of it
 	case r.State.IsOutcome(): // it has halted
 		outcome.Repeats = f.announceHalt(r, l, news)
 		if isSettled {
@@ -183,13 +190,15 @@ func countCauses(r *report.Report) (n int) {
 // haltScope returns the scope that lasts while a rollout has failed or is stuck.
 func haltScope(id string) string { return digest("halt", id) }
 
-// announceHalt saves people a second message when a machine's problem halts its rollout. If news, the new events of machines, cover
-// all causes of the halt, it adds the halt to their summaries. It reports whether it has done so, in this round or an earlier one.
+// announceHalt saves people a second message when the problems of machines halt their rollout. news has the events about machines
+// that are new in this round. If there is one for each cause of the halt, announceHalt mentions the halt in their summaries. It
+// reports whether it has done so, in this round or an earlier one. The rollout's own event then only repeats them.
 func (f *findings) announceHalt(r *report.Report, l *ledger, news []*Event) bool {
 	scope := haltScope(r.ID)
 	f.scopes[scope] = true
 
 	causes := countCauses(r)
+	// The name includes the state and the number of causes, so that a halt which changes in either counts as not yet announced.
 	name := fmt.Sprintf("announced %s %d", r.State, causes)
 	if len(news) == 0 || len(news) < causes {
 		return l.hasTold(scope, name)
@@ -211,7 +220,8 @@ func (f *findings) dropRepeats() {
 	}
 }
 
-// addTargets adds each problem of a machine once for each attempt. It returns the events that the ledger does not know yet.
+// addTargets adds the problems of a rollout's machines, each once per attempt: a machine that fails again after a retry is told
+// again. It returns the events that the ledger does not know yet.
 func (f *findings) addTargets(r *report.Report, l *ledger) (news []*Event) {
 	// Note the machines about which this rollout tells. A rollout of restarts says nothing about their reboots.
 	watchesReboots := r.Unit == "" && !r.State.IsOver()

@@ -32,18 +32,18 @@ type ledger struct {
 // fact is something that people are told once for as long as its scope lasts.
 type fact struct {
 	scope, name string
-	event       *Event // nil: another fact tells it
+	event       *Event // nil if the fact needs no message of its own
 }
 
-// digest returns a short name for some texts. A ledger may have thousands.
+// digest returns a short key for some texts. The keys must be short because a ledger may hold thousands.
 func digest(parts ...string) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
 	return hex.EncodeToString(sum[:8])
 }
 
 const (
-	maxSingle = 3   // events of one kind about machines in one round; more become one
-	crowded   = 5   // with so many events in the outbox, further machines join one that waits
+	maxSingle = 3   // if a round has more events about machines with one topic, they are merged
+	crowded   = 5   // from this length of the outbox on, a new event is merged into one that waits
 	maxOutbox = 100 // beyond that, the oldest events that wait are dropped
 )
 

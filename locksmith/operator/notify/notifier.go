@@ -27,15 +27,17 @@ import (
 // groups, and sends what is in their outboxes.
 
 const (
+	// standbyInterval is the time between the rounds of an agent that is not elected.
 	standbyInterval = 10 * time.Second
-	// Between two rounds, a notifier rests restFactor times as long as the last has read, within these bounds.
+	// Between two rounds, a notifier rests restFactor times as long as the last round took to read the store, within these bounds.
 	minRest, maxRest = 3 * time.Second, 30 * time.Second
 	restFactor       = 10
 	storeTimeout     = 20 * time.Second // of the reads and the write for one group
-	historyEvents    = 200              // that a round searches for failures
+	historyEvents    = 200              // how many events of the history a round searches for failures
 
-	maxFailures = 3 // rounds in a row; then another agent may try
-	// A notifier sends a burst of events at once, and then one for each sendInterval. Meanwhile machines join those that wait.
+	maxFailures = 3 // after so many failed rounds in a row, a notifier resigns and lets another agent try
+	// A notifier sends up to burst events at once, and then one for each sendInterval. Meanwhile, new events about machines are
+	// merged into those that wait.
 	burst, sendInterval = 20, 30 * time.Second
 )
 
@@ -56,16 +58,16 @@ type Notifier struct {
 	now func() time.Time
 
 	candidate *election.Candidate
-	live      *report.Live   // while this agent is elected
-	reader    *report.Reader // of live, in this round
+	live      *report.Live   // a copy of the store's keys, kept while this agent is elected
+	reader    *report.Reader // reads that copy in this round
 
 	halted    map[string]bool          // the rollouts that had failed or were stuck in the last round, by ID
-	lastIn    machine.Index[time.Time] // see findings
+	lastIn    machine.Index[time.Time] // when each machine was last in a rollout
 	accepted  map[string]string        // ID of the last event that the webhook has accepted, by group: the ledger may not know that
 	refusals  map[string]int           // how often the webhook has refused the events that wait, by ID
 	notBefore time.Time                // the end of the last Retry-After
 	busyUntil time.Time                // when the events so far would have been sent without a burst
-	failures  int                      // rounds in a row
+	failures  int                      // how many rounds in a row have failed
 	warned    map[string]string        // the last error by the message of its warning
 }
 
@@ -99,7 +101,7 @@ func (n *Notifier) Run(ctx context.Context) {
 	}
 }
 
-// warn logs a lasting error only once; nil ends it.
+// warn logs an error, unless it has just logged the same one with this message. A nil error resets that.
 func (n *Notifier) warn(message string, err error) {
 	if err != nil && err.Error() != n.warned[message] {
 		n.Log.Warn(message, "error", err)
@@ -133,7 +135,8 @@ func (n *Notifier) round(ctx context.Context) (rest time.Duration, err error) {
 	return rest, err
 }
 
-// review brings the ledgers of the notifier's groups up to date. It returns those that it has saved, also with an error.
+// review brings the ledgers of the notifier's groups up to date. isFirst says that this notifier was elected before all others, and
+// so also serves the groups without one. review returns the ledgers that it has saved, even if it also returns an error.
 func (n *Notifier) review(ctx context.Context, isFirst bool) (saved map[string]*ledger, err error) {
 	short, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
@@ -261,7 +264,9 @@ func (r *reviewer) addRollouts(ctx context.Context, found *findings, l *ledger) 
 // addHistory adds the failures that the history of a group has gained since the last round.
 func (r *reviewer) addHistory(ctx context.Context, found *findings, l *ledger) error {
 	g, err := slots.NewGroup(r.reader.Client(), r.Prefix, found.group)
-	if err != nil || unitname.IsGroup(found.group) { // a stray key; or failed restarts, which keep their slots
+	// Skip an invalid group name, which comes from a stray key. Skip the groups of restarts too: a failed restart keeps its slot, so
+	// the plan shows it.
+	if err != nil || unitname.IsGroup(found.group) {
 		return nil
 	}
 	events, err := g.History(ctx, historyEvents)
@@ -273,10 +278,11 @@ func (r *reviewer) addHistory(ctx context.Context, found *findings, l *ledger) e
 	if after == 0 { // what happened before anybody listened is no news
 		after = r.candidate.Revision()
 	}
-	events = slices.DeleteFunc(events, func(e slots.Event) bool { return e.Revision > r.fleet.Revision }) // the next plan has them
+	events = slices.DeleteFunc(events, func(e slots.Event) bool { return e.Revision > r.fleet.Revision }) // the next round has them
 	last := found.addHistory(events, after)
 
-	// Move the mark only for a failure, or to set it for the first time. Otherwise each reboot would cost a write.
+	// l.History marks how far the history has been searched. Move it only for a failure, or to set it for the first time. Otherwise
+	// each reboot would cost a write.
 	needsFirstMark := l.History == 0 && len(events) > 0
 	if last != 0 || needsFirstMark {
 		l.History = max(last, after)

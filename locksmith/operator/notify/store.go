@@ -73,6 +73,7 @@ func (n *Notifier) campaign(ctx context.Context) (isFirst bool, err error) {
 		return false, nil
 	}
 
+	// This agent is the notifier. It is also the first one unless another group's key is older.
 	for _, kv := range all {
 		if kv.CreateRevision < own.CreateRevision {
 			return false, nil

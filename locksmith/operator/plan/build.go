@@ -25,7 +25,7 @@ func listMachines(s *slots.Snapshot, group string, down []*slots.Obstacle, now t
 	// The group's limit also counts its machines that are down without one of its slots.
 	for _, o := range down {
 		switch {
-		case !o.IsOfGroup(group):
+		case !o.IsOfGroup(group): // it is a machine of another group
 		case o.Slot == nil:
 			b.isDown.Set(o.Identity(), true)
 		case o.Group == group: // it is listed above
@@ -77,7 +77,8 @@ func newBuilder(g *slots.GroupView) *builder {
 	return b
 }
 
-// takeStatus returns the status of a machine, or nil if its agent does not respond. It returns each status only once.
+// takeStatus returns the status of the machine that made a request, or nil if its agent does not respond. It marks the status as
+// taken, so that the machine gets no second line, and never returns it again.
 func (b *builder) takeStatus(r *slots.Request) *slots.Status {
 	// The boot id finds a machine that was renamed. Try the name first, because containers share a boot id.
 	for _, id := range []machine.Identity{{ID: r.ID, Hostname: r.Hostname}, r.Identity()} {
@@ -112,7 +113,8 @@ func (b *builder) add(m Machine) {
 	b.machines = append(b.machines, m)
 }
 
-// holding returns the machine of r if it is in the plan with a slot, or nil. Those machines come first.
+// holding returns the machine of r if it is in the plan with a slot, or nil. Holders are added first, so the search ends at the first
+// machine without a slot.
 func (b *builder) holding(r *slots.Request) *Machine {
 	for i := 0; i < len(b.machines) && b.machines[i].Holder != nil; i++ {
 		if m := &b.machines[i]; m.Identity().Is(r.Identity()) {
@@ -122,7 +124,7 @@ func (b *builder) holding(r *slots.Request) *Machine {
 	return nil
 }
 
-// addAlive adds the remaining machines with an agent that are Kept, or those that are Settled.
+// addAlive adds machines that have an agent and no line yet: for Kept those that want a reboot, and for Settled the others.
 func (b *builder) addAlive(standing Progress) {
 	for i, a := range b.group.Agents {
 		wantsReboot := a.Wanted != ""
@@ -167,11 +169,12 @@ func (b *builder) addAbsent(absences []slots.Absence) {
 	}
 }
 
+// asking returns the line of a machine, with only what its request for a slot tells.
 func asking(r *slots.Request, standing Progress) Machine {
 	return Machine{ID: r.ID, Hostname: r.Hostname, Zone: r.Zone, Stage: r.Stage, Priority: r.Priority, Standing: standing, Request: r}
 }
 
-// waiting returns a machine in the queue. a is nil if it has no agent.
+// waiting returns a machine in the queue. a is the status of its agent, or nil if it has none.
 func waiting(r *slots.Request, a *slots.Status, verdict slots.Verdict) Machine {
 	m := asking(r, Next)
 	m.Phase, m.Since, m.Wanted = slots.Waiting, r.Since, r.Reason
@@ -214,7 +217,7 @@ func alive(a *slots.Status, standing Progress) Machine {
 	if a.State == slots.AgentGone && standing == Kept { // the status outlasts the agent
 		m.because(reason.New(reason.SlotLost, "it has gone down for its reboot and is not back, but has no slot anymore"))
 	}
-	if m.IsJoining() && len(m.Why) == 0 { // that takes seconds beside a dead member
+	if m.IsJoining() && len(m.Why) == 0 { // the blockers may take seconds while a member of the store is down
 		m.note("its agent is still asking the blockers")
 	}
 	return m

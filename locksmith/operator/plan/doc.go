@@ -6,6 +6,13 @@
 //
 // The package uses these terms:
 //
+//   - A slot is the permission to go down, and a machine that has one is a holder. A [slots.Record] is the stored slot.
+//   - A verdict lists the rules that refuse a machine its slot. It is empty if the machine may go. An obstacle is a machine that is
+//     in the way of another one, because it is down or must go first.
+//   - Machines go in stages. The machines of earlier stages are the canaries, and the soak is how long later stages wait after them.
+//   - A trigger tells an agent that its machine needs a reboot, and a blocker is a check that objects to a reboot for now.
+//   - To forget a machine is an operator's way to make the others stop waiting for it.
+//   - A default lock is a slot that a lock command has taken in the default group. It also counts in the group of its machine.
 //   - The standing of a machine is how far it is in its reboot: see [Progress].
 //   - A machine is absent if it is listed and its agent does not respond. It is broken if its agent responds, it has no slot,
 //     and it is not healthy. By default, both count as down, as if they had a slot.

@@ -10,12 +10,13 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// Each action looks for its machine among those that it can apply to: unlock among the holders, forget among those that others
-// may wait for, and so on. So a name that two machines share still works if the action fits only one of them.
+// This file finds the machine that an operator means by an id or a host name. Each action looks among the machines that it can apply
+// to: unlock among the holders, forget among those that others may wait for, and so on. So a name that two machines share still works
+// if the action fits only one of them.
 
-// FindForgettable returns the entry of the silent, missing or unhealthy machine with this id or host name. A machine that
-// was installed again has its name twice in the list: the entry that is alive is not meant. FindForgettable returns
-// [slots.ErrNotMissing] if only other machines have the name, and otherwise a [*NameError] unless exactly one has.
+// FindForgettable returns the list entry of the silent, missing or unhealthy machine with this id or host name. A reinstalled machine
+// has two entries with one name, and the one whose agent does not respond is chosen. If the name belongs only to machines that cannot
+// be forgotten, the error is [slots.ErrNotMissing]. If it fits no machine or several, the error is a [*NameError].
 func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.Time) (*slots.Machine, error) {
 	s, err := g.Snapshot(ctx)
 	if err != nil {
@@ -25,7 +26,7 @@ func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.
 	var found []slots.Machine
 	for _, a := range s.Absent(g.Name()) {
 		if isCalled(a.ID, a.Hostname, name) {
-			a.Forgotten = false // that would say that it stays listed
+			a.Forgotten = false // in the result, Forgotten means that the machine stays listed, and an absent one does not
 			found = append(found, a.Machine)
 		}
 	}
@@ -49,7 +50,8 @@ func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.
 	return nil, fmt.Errorf("%w: the agent of %q is alive; stop it first, or wait a minute if it has crashed", slots.ErrNotMissing, name)
 }
 
-// forgettable returns the entries of the broken ones among some machines, as they are when they have been forgotten.
+// forgettable returns the list entries of those machines that are broken. It sets Forgotten in each, because such a machine stays
+// listed when it is forgotten.
 func forgettable(g *slots.GroupView, machines []Machine) (found []slots.Machine) {
 	for _, entry := range g.Machines {
 		isBroken := func(m Machine) bool { return m.IsBroken() && m.ID == entry.ID && m.Hostname == entry.Hostname }
@@ -92,6 +94,7 @@ func FindHeld(ctx context.Context, g *slots.Group, name string, now time.Time) (
 	if err != nil {
 		return nil, err
 	}
+	// Fail if the terms of the group or of the cluster are unreadable. Damage with an ID is only that of one machine's slot.
 	if damage := s.Stops(g.Name()); damage != nil && damage.ID == "" {
 		return nil, damage
 	}

@@ -13,8 +13,8 @@ import (
 // This file says when machines will get their slots. It sets up the simulation of simulate.go from the present state of a fleet.
 
 const (
-	maxTurns = 1000 // of a forecast
-	// Overdue is how many usual reboots a holder may take before a forecast no longer counts on its return.
+	maxTurns = 1000 // the most turns that a forecast lists
+	// Overdue is a multiple of the usual time of a reboot. A forecast does not count on the return of a holder that takes longer.
 	Overdue = 3
 )
 
@@ -64,7 +64,7 @@ func forecast(snapshot *slots.Snapshot, group string, each time.Duration, now ti
 	}
 	sc.Asking = append(sc.Asking, behindWindows(g.Agents)...)
 
-	// Those get out of the way, and so do the holders that should be back soon.
+	// The machines that ask will get out of the way of others, and so will the holders that should be back soon.
 	moves := machine.Index[bool]{}
 	for _, a := range sc.Asking {
 		moves.Set(a.Identity(), true)
@@ -103,8 +103,8 @@ func behindWindows(agents []slots.Status) (closed []Arrival) {
 type Scenario struct {
 	Group   string          // of the slots
 	Each    time.Duration   // how long a machine holds its slot; with 0, none gives it back
-	Asking  []Arrival       // of equal ones, the first goes first
-	Awaited []slots.Request // want a slot and never join the queue
+	Asking  []Arrival       // the machines that join the queue; their order breaks ties
+	Awaited []slots.Request // the machines that later stages wait for, but that never join the queue
 
 	// Stays reports whether a machine that is in the way now will remain so. Of the others, those that are down come back
 	// after the time Each, and nobody waits for the rest.
@@ -131,6 +131,7 @@ func (sc *Scenario) Run(snapshot *slots.Snapshot, now time.Time) (turns []Turn, 
 		for _, r := range goes {
 			turns = append(turns, Turn{r.ID, r.Hostname, s.now.UTC()})
 		}
+		// Without a known duration nobody comes back, so the machines that went down become lasting obstacles.
 		if sc.Each == 0 {
 			s.facts.Down, s.away = append(s.facts.Down, s.away...), nil
 		}

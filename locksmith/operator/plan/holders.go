@@ -12,6 +12,8 @@ import (
 )
 
 // This file has the machines of a plan that hold a slot, and says what the record of a slot tells about its holder.
+// The builder of build.go collects them. In a record, TakenBy is the kind of program that took the slot, and Failed says why the
+// holder has failed. StayedUp says that it has undone its drain and not rebooted, and Updated that it has begun an update.
 
 // addHolder adds a machine with a slot of the group. For a restart, home is the group of the machine; otherwise it is nil.
 func (b *builder) addHolder(r slots.Record, home *slots.GroupView) {
@@ -60,7 +62,8 @@ func (b *builder) addRestart(r slots.Record) {
 	b.add(m)
 }
 
-// interruption says why a restart does not seem to run, and what to do. It returns "" if its machine's group shows no such sign.
+// interruption says why the restart with the slot r seems to have been interrupted, and what to do. It looks in home, the group of
+// the machine, for a new boot or an agent that does not respond. It returns "" if it finds neither.
 func interruption(home *slots.GroupView, r *slots.Record) string {
 	if home == nil || r.Failed != "" {
 		return ""
@@ -72,7 +75,8 @@ func interruption(home *slots.GroupView, r *slots.Record) string {
 			continue
 		}
 
-		// An agent appends its count of soft reboots to the boot id. An older status may be left from the boot before the restart.
+		// Compare by prefix, because an agent appends its count of soft reboots to the boot id. Compare the times too, because a
+		// status that is older than the slot's phase may be left from the boot before the restart.
 		isOtherBoot := a.BootID != "" && !strings.HasPrefix(a.BootID, r.BootID)
 		if isOtherBoot && a.Since.After(r.PhaseSince) {
 			return "a new boot has interrupted the " + r.Reason + remedy
@@ -129,14 +133,14 @@ func (m *Machine) RecoversAlone() bool {
 	switch r := m.Holder; {
 	case r == nil, m.State == "", m.Reasons.Has(reason.UpdateFailed, reason.OldRelease):
 		return false
-	case r.Rechecking:
+	case r.Rechecking: // a restart has failed, and the agent releases the slot when the checks pass
 		return true
 	default:
 		return r.TakenBy == slots.TakenByAgent && !HasFailedUpdate(r)
 	}
 }
 
-// StayedUp returns the reason of a slot that [IsUndone].
+// StayedUp returns the reason to show for a holder that has given up its reboot: see [IsUndone].
 func StayedUp() reason.Reason {
 	return reason.New(reason.StayedUp, "it has not rebooted, and keeps its slot until its health checks pass")
 }
@@ -173,7 +177,7 @@ func Failure(r *slots.Record) string {
 		return "its " + cmp.Or(r.Reason, "restart") + " has failed: " + r.Failed
 	case r.Updated:
 		return r.Failed
-	case r.Phase == slots.Held, r.Phase == slots.Draining: // an earlier agent could fail there in undoing its drain
+	case r.Phase == slots.Held, r.Phase == slots.Draining: // an agent of an earlier release could fail here in undoing its drain
 		return "it has not rebooted, but " + r.Failed
 	}
 	return r.Failed

@@ -12,7 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// This file has one line of a plan: all that is known about a machine. build.go fills it in.
+// This file has [Machine], which is one line of a plan: all that is known about one machine. build.go fills it in.
 
 // Progress is how far a machine is in its reboot.
 type Progress string
@@ -24,9 +24,9 @@ const (
 	Waits   Progress = "waits"   // is in the queue
 	Kept    Progress = "kept"    // needs a reboot or an update, but its window or a blocker keeps it from the queue
 	Settled Progress = "settled" // needs no reboot
-	Silent  Progress = "silent"  // is listed, and its agent does not respond; that may be due to the store
+	Silent  Progress = "silent"  // is listed, and its agent does not respond; the store may be at fault
 	Missing Progress = "missing" // is listed, and its agent does not respond although the store does
-	Absent  Progress = "absent"  // is known only from the history
+	Absent  Progress = "absent"  // is not listed, and known only from the history; not what IsAbsent tests
 )
 
 // Machine is one machine of a plan.
@@ -37,18 +37,18 @@ type Machine struct {
 	Stage    int              `json:"stage"`
 	Priority int              `json:"priority"`
 	Standing Progress         `json:"standing"`
-	Phase    slots.Phase      `json:"phase,omitempty"` // of a machine that holds a slot or waits
-	State    slots.AgentState `json:"state,omitempty"` // of its agent, "" if the agent is not alive
-	Since    time.Time        `json:"since,omitzero"`  // of the phase, or else of the state
-	Wanted   string           `json:"wanted,omitempty"`
+	Phase    slots.Phase      `json:"phase,omitempty"`   // of a machine that holds a slot or waits
+	State    slots.AgentState `json:"state,omitempty"`   // of its agent, "" if the agent is not alive
+	Since    time.Time        `json:"since,omitzero"`    // of the phase, or else of the state
+	Wanted   string           `json:"wanted,omitempty"`  // why it wants a reboot; "" if it wants none
 	Why      []string         `json:"why,omitempty"`     // why it does not continue, for operators
 	Reasons  reason.List      `json:"reasons,omitempty"` // likewise, for programs
 	Opens    time.Time        `json:"opens,omitzero"`    // when its window opens, if it waits for that
-	Holder   *slots.Record    `json:"record,omitempty"`  // of a machine that holds a slot; that of a restart is of another group
+	Holder   *slots.Record    `json:"record,omitempty"`  // its slot, if it has one; a restart's slot is of another group
 
 	Hold *slots.MachineHold `json:"hold,omitempty"` // of a machine that is on hold
 
-	Down         bool      `json:"down,omitempty"`      // the limits count it
+	Down         bool      `json:"down,omitempty"`      // it counts against the limits of machines that may be down
 	Failed       bool      `json:"failed,omitempty"`    // it is not healthy after its reboot, although it has no slot
 	Undecided    bool      `json:"undecided,omitempty"` // its agent does not know whether it needs a reboot
 	LastSeen     time.Time `json:"last_seen,omitzero"`  // of a missing machine
@@ -62,18 +62,19 @@ type Machine struct {
 	Updated     time.Time `json:"updated,omitzero"`      // when its last update ended
 
 	Unhealthy      bool      `json:"unhealthy,omitempty"`      // its checks fail while it has no slot, so later stages wait
-	UnhealthySince time.Time `json:"unhealthy_since,omitzero"` // or earlier
+	UnhealthySince time.Time `json:"unhealthy_since,omitzero"` // the checks may have begun to fail earlier
 	Forgotten      bool      `json:"forgotten,omitempty"`      // nobody waits for it until it has recovered
 
 	Request     *slots.Request `json:"-"` // with which it holds a slot or waits in the queue
-	Member      string         `json:"-"` // of the store, as the list has it
+	Member      string         `json:"-"` // the member of the store that it runs, according to its entry in the list
 	HasNamesake bool           `json:"-"` // it is silent or missing, and an agent with another machine id has its host name
 
 	// Forget is the command that takes a silent or missing machine off the list.
 	Forget string `json:"forget_command,omitempty"`
 }
 
-// IsAbsent reports whether the machine is silent or missing.
+// IsAbsent reports whether the machine is listed and its agent does not respond, so that it is [Silent] or [Missing]. It is false for
+// the standing [Absent], which only a machine that is not listed has.
 func (m *Machine) IsAbsent() bool { return m.Standing == Silent || m.Standing == Missing }
 
 // IsBroken reports whether the machine has an agent and no slot, and is not healthy.
@@ -87,7 +88,8 @@ func (m *Machine) IsBroken() bool {
 // IsDownForHealth reports whether the machine is broken, and the limits count it for that.
 func (m *Machine) IsDownForHealth() bool { return m.IsBroken() && m.Down }
 
-// IsGuestOf reports whether the machine only restarts a unit or is locked with a slot of this group. The plan of its own group has it too.
+// IsGuestOf reports whether the machine holds a slot of this group but belongs to another one, whose plan lists it too. Such a slot
+// is either for the restart of a unit, with the machine's own group in Home, or a default lock.
 func (m *Machine) IsGuestOf(group string) bool {
 	if m.Holder == nil || m.Holder.IsOfGroup(group) {
 		return false
@@ -125,7 +127,8 @@ func (m *Machine) because(reasons ...reason.Reason) {
 	}
 }
 
-// noteOfAgent adds the notes of the machine's agent, except the one that the plan has in QuorumWarnings.
+// noteOfAgent adds the notes of the machine's agent. It leaves out the note that the protection of the quorum is off, because the
+// plan shows that once for all machines, in QuorumWarnings.
 func (m *Machine) noteOfAgent(notes []string) {
 	for _, note := range notes {
 		if note != rules.QuorumIsOff {
@@ -141,7 +144,8 @@ func (m *Machine) note(text string) {
 	}
 }
 
-// IsBound reports whether the machine waits for a rollout that is scheduled, staggered or paused, or that nobody has started.
+// IsBound reports whether the machine waits for a rollout: one that is scheduled or paused, a large one whose machines join the queue
+// one after another (staggered), or one that nobody has started yet.
 func (m *Machine) IsBound() bool {
 	return m.Reasons.Has(reason.RolloutScheduled, reason.RolloutStaggered, reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout)
 }

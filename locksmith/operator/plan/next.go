@@ -30,7 +30,8 @@ func AfterUnlock(s *slots.Snapshot, slot *slots.Record, now time.Time) string {
 		return "Next to go down: " + next + "."
 	}
 
-	// The unlock accepts failed units, so a failed machine may be healthy in a moment.
+	// After an unlock, the agent no longer holds the failed systemd units against its machine, so a failed machine may be healthy in
+	// a moment. Ask again as if it were.
 	if i := slices.IndexFunc(g.Agents, func(a slots.Status) bool { return a.ID == slot.ID && a.State == slots.AgentFailed }); i >= 0 {
 		g.Agents[i].State, g.Agents[i].Unhealthy, g.Agents[i].Severity = slots.AgentIdle, false, 0
 		if next := newlyNext(); next != "" {
@@ -65,6 +66,8 @@ func whoMayGo(s *slots.Snapshot, now time.Time) (names []string) {
 // AwaitedByLaterStages returns the machines that the last stage of the group waits for when it asks for a reboot. facts are
 // those of the group, and the caller may have changed them.
 func (p *Plan) AwaitedByLaterStages(facts *slots.Facts, now time.Time) machine.Index[bool] {
+	// Make up a request of the last stage that is as old as the oldest waiting one, and see whom the rule of stages makes it wait
+	// for.
 	want := slots.Request{Group: p.Group, Since: now}
 	for _, m := range p.Machines {
 		want.Stage = max(want.Stage, m.Stage)

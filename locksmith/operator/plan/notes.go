@@ -16,8 +16,8 @@ import (
 // This file has the notes and warnings above the table of a plan. They tell of what no line of the table would show, such as
 // the pause of a group without machines, or a setting that many agents share.
 
-// OutdatedWarnings says what to do about the agents that [slots.GroupView.OutdatedAgents] names. It returns one warning, or
-// none if there are no such agents.
+// OutdatedWarnings returns one warning that tells the operator to upgrade the named agents, or none if there are no names. The names
+// come from [slots.GroupView.OutdatedAgents]. The e50cfaa0 in the text is the commit of the release to upgrade to.
 func OutdatedWarnings(names []string) []string {
 	if len(names) == 0 {
 		return nil
@@ -42,6 +42,7 @@ func AgentWarnings(agents []slots.Status, warningsOf func(*slots.Status) []strin
 	return warnings
 }
 
+// quorumWarnings returns a warning if the agent's settings turn off the protection of the store's quorum.
 func quorumWarnings(a *slots.Status) []string {
 	if slices.Contains(a.Notes, rules.QuorumIsOff) {
 		return []string{rules.QuorumIsOff}
@@ -49,7 +50,8 @@ func quorumWarnings(a *slots.Status) []string {
 	return nil
 }
 
-// pausedUnits returns the pauses of all groups of units but one. They have no machines, so no other plan would show them.
+// pausedUnits returns the pauses of the groups in which the restarts of units take their slots, other than the group except. No
+// machine belongs to such a group, so the plans of the machines' groups would otherwise not show these pauses.
 func pausedUnits(s *slots.Snapshot, except string) map[string]*slots.Pause {
 	pauses := map[string]*slots.Pause{}
 	for name, g := range s.Groups {
@@ -65,8 +67,9 @@ func pausedUnits(s *slots.Snapshot, except string) map[string]*slots.Pause {
 	return pauses
 }
 
-// restartsWithoutAgent returns the restarts of machines that belong to no group, except those with a slot of one group.
-// Only the plan of the unit's own group lists such a machine, and an operator may not know the name of that group.
+// restartsWithoutAgent returns the slots with which machines that have no agent, and so no group (Home), restart a unit. It leaves
+// out the slots of the group except, whose plan lists them anyway. Only the plan of the unit's own group has a line for such a
+// machine, and an operator may not know the name of that group.
 func restartsWithoutAgent(down []*slots.Obstacle, except string) (restarts []slots.Record) {
 	for _, o := range down {
 		if o.Slot == nil || o.Group == except {
@@ -105,9 +108,9 @@ func (p *Plan) OtherRestartNotes() (notes []string) {
 	return notes
 }
 
-// SharedMembers has the members of the store that the agents of several machines name as their own, with those machines. A
-// machine that has copied another's machine.store_member does not protect its own member. But sharing can be right, as for a
-// virtual machine and its host, so it stops no reboot.
+// SharedMembers maps a member of the store to the names of the machines whose agents say that they run it, if there are several. That
+// may be a mistake: a machine that has copied another's setting machine.store_member does not protect its own member. But it can be
+// right, as for a virtual machine and its host, so it causes a warning and stops no reboot.
 type SharedMembers map[string][]string
 
 // Warnings returns one sentence for each member.
@@ -119,8 +122,8 @@ func (shared SharedMembers) Warnings() (warnings []string) {
 	return warnings
 }
 
-// SharedMembersOf looks at all groups, because they depend on one quorum. It leaves out a member if the claims show that an
-// operator has declared each of its machines.
+// SharedMembersOf finds the members that several machines name. It looks at all groups, because they depend on one quorum. It leaves
+// out a member if an operator has confirmed each of its machines with a claim, which is a record that the machine runs it.
 func SharedMembersOf(s *slots.Snapshot, claims ...slots.MemberClaim) SharedMembers {
 	machines := SharedMembers{}
 	hasUndeclared := map[string]bool{}

@@ -25,8 +25,8 @@ type Rollout struct {
 	Never []Machine     `json:"never,omitempty"` // the machines that would not get a slot, and why
 }
 
-// Simulate lets all machines of one group request a reboot at the same moment. Each machine is down for the time each, and no
-// others are down but the absent ones. The machines go in the order of stages, priorities and of the slice.
+// Simulate lets all machines of one group request a reboot at the same moment, from. The parameter each is how long every reboot
+// takes. No other machines are down, except those in absent. The machines go by stage, then by priority, then in the given order.
 func Simulate(rules slots.Rules, machines []slots.Request, each time.Duration, from time.Time, absent ...*slots.Obstacle) *Rollout {
 	s := &simulation{each: each, now: from}
 	for i, m := range machines {
@@ -59,16 +59,17 @@ type Arrival struct {
 	At time.Time
 }
 
+// simulation is the state of a simulated group. A machine moves from arrivals to queue, then to away, and then leaves the simulation.
 type simulation struct {
 	group string
-	facts *slots.Facts  // its obstacles stay for the whole simulation
+	facts *slots.Facts  // what the rules decide on; its obstacles stay for the whole simulation
 	each  time.Duration // how long a machine is down
 	now   time.Time
 
-	arrivals []Arrival         // the earliest first
-	expected []*slots.Obstacle // the same machines, because later stages wait for them already
+	arrivals []Arrival         // the machines that have yet to join the queue, the earliest first
+	expected []*slots.Obstacle // the same machines as obstacles, because later stages wait for them already
 	queue    []*slots.Request
-	away     []*slots.Obstacle // each comes back when it has been down for the time each
+	away     []*slots.Obstacle // the machines that are down; they come back after the duration s.each
 }
 
 // expect sets the machines that join the queue later. Of those with the same time, the first goes first.
@@ -122,9 +123,11 @@ func (s *simulation) comeBack() (names []string) {
 			return false
 		}
 
+		// The return of a machine with a slot of this group begins the soak of its stage. Any other machine counts as one of the last
+		// stage, for which no later stage waits.
 		stage := o.Stage
 		if o.Slot == nil || o.Group != s.group {
-			stage = slots.MaxStage // its return begins no soak
+			stage = slots.MaxStage // so its return begins no soak
 		}
 		s.facts.AssumeReturn(stage, s.now)
 		names = append(names, o.Name())
@@ -137,18 +140,19 @@ func (s *simulation) comeBack() (names []string) {
 func (s *simulation) admit() (goes []*slots.Request, until []time.Time) {
 	going, until := s.turns().Admit(s.queue)
 	for removed, i := range going {
-		i -= removed
+		i -= removed // going has the indexes from before the removals
 		slot := slots.Record{Request: *s.queue[i], Phase: slots.Held}
 		slot.Since = s.now
 		goes, s.away = append(goes, s.queue[i]), append(s.away, slot.Obstacle())
 
-		copy(s.queue[1:], s.queue[:i]) // few are ahead, and thousands behind
+		// Remove the machine by shifting those ahead of it, which are few, while thousands may be behind it.
+		copy(s.queue[1:], s.queue[:i])
 		s.queue = s.queue[1:]
 	}
 	return goes, until
 }
 
-// turns starts at the front of the queue.
+// turns returns a [slots.Turns] for the present moment, which gives the verdicts on requests one by one, from the front of the queue.
 func (s *simulation) turns() *slots.Turns {
 	facts := *s.facts
 	facts.Down, facts.Awaited = slices.Concat(s.away, facts.Down), slices.Concat(facts.Awaited, s.expected)

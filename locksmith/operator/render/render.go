@@ -1,4 +1,9 @@
-// Package render writes plans, rollouts and policies as text for operators. Cells of tables end with tabs.
+// Package render writes plans, rollouts and policies as text for operators. Cells of tables end with tabs, which the caller's writer
+// aligns.
+//
+// A plan (package plan) says what each machine of a group does next, and a report (package report) how far a rollout is. A slot is a
+// machine's permission to go down. Names and reasons come from the store, so they pass through [line.Printable] or [Cell] before they
+// reach a terminal.
 package render
 
 import (
@@ -11,7 +16,7 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
-const maxNamesInCell = 20 // names: the widest cell sets the width of its column
+const maxNamesInCell = 20 // few, because the widest cell sets the width of its column
 
 // Cell returns the text of a table cell, "-" if it is empty.
 func Cell(s string) string { return line.Printable(cmp.Or(s, "-")) }

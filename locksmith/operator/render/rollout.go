@@ -31,7 +31,7 @@ func countMachines(n int) string {
 	return fmt.Sprintf("%d machines", n)
 }
 
-// fromNow returns a later time with its distance.
+// fromNow returns a future time, followed by how long it is until then.
 func fromNow(at, now time.Time) string {
 	left := at.Sub(now)
 	if left >= 10*time.Minute {
@@ -138,7 +138,8 @@ func printProgress(w io.Writer, r *report.Report, withBar bool) {
 	printExpectedEnd(w, r)
 }
 
-// printBinding says that a rollout holds back other reboots. For one that is over, its problems do.
+// printBinding says that a scheduled or paused rollout holds back the other reboots of its machines. If it still does so after it has
+// expired, that is among its problems, and is printed there.
 func printBinding(w io.Writer, r *report.Report) {
 	if r.Binds.Code == reason.RolloutScheduled {
 		fmt.Fprintln(w, "Until it begins, its machines do not reboot for their own updates either.")
@@ -148,7 +149,8 @@ func printBinding(w io.Writer, r *report.Report) {
 	}
 }
 
-// bar returns a progress bar: # for done or skipped, ! for failed or stuck, > for in progress. No such machine is rounded away.
+// bar returns a progress bar: # for done or skipped, ! for failed or stuck, > for in progress. The last two are rounded up, so that
+// even one such machine shows.
 func bar(c report.Counts, total int) string {
 	cells := func(n int) int { return (n*barWidth + total - 1) / max(total, 1) }
 	rest := strings.Repeat("!", cells(c.Failed+c.Stuck)) + strings.Repeat(">", cells(c.Active))
@@ -250,7 +252,7 @@ func listNames(names []string, all bool) string {
 	return Few(names)
 }
 
-// printKernels names every machine but those with the most common kernel.
+// printKernels writes which machines run which kernel. Without all, it shortens the list of the first kernel, the most common one.
 func printKernels(w io.Writer, r *report.Report, all bool) {
 	for i, k := range r.Kernels {
 		if i == 0 {

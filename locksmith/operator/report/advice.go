@@ -16,8 +16,8 @@ type Advice struct {
 	Command string `json:"command"` // for a shell
 }
 
-// slotAdvice returns what helps a machine that keeps its slot. The commands that only look come first: the slot may be all that
-// keeps the next machine from the same fault.
+// slotAdvice returns what helps a machine that keeps its slot. The commands that only look come before the unlock: the slot may be
+// all that keeps the next machine from the same fault.
 func slotAdvice(r *slots.Record) []Advice {
 	advice := []Advice{explainAdvice(cmp.Or(r.Home, r.Group), r.Name())}
 	switch unit := r.RestartedUnit(); {
@@ -27,7 +27,8 @@ func slotAdvice(r *slots.Record) []Advice {
 		advice = append(advice, readLog(unit))
 	case r.TakenBy == slots.TakenByAgent:
 		advice = append(advice, readLog("locksmithd"))
-	case plan.IsDelayed(r): // after an unlock alone, it could take the slot again
+	// A FleetLock client has asked again instead of rebooting. After an unlock alone it could take the slot again, so suggest a hold.
+	case plan.IsDelayed(r):
 		hold := slots.Locksmithctl("--group "+input.ShellWord(r.Group)+" hold --for 1d --reason stuck", r.ID)
 		advice = append(advice, readLog("zincati"), Advice{"to refuse its requests for a day", hold})
 	}
@@ -60,7 +61,7 @@ func startAgent() Advice { return Advice{"there, if the machine runs", "systemct
 
 func checkThere() Advice { return Advice{"there", "locksmithd check"} }
 
-// unhealthyAdvice returns what helps with a machine that [plan.Machine.IsBroken].
+// unhealthyAdvice returns what helps with a machine that has an agent and no slot, and is not healthy.
 func unhealthyAdvice(group string, m *plan.Machine) []Advice {
 	advice := lookAdvice(group, m.Name())
 	switch {

@@ -8,16 +8,19 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// A claim protects the quorum only if it has the ID with which the member's machine takes its slots. With any other ID the
-// member counts as claimed, and its machine reboots without a check. This file finds the claims for which that may be so.
+// A claim, a [slots.MemberClaim], says which machine runs a member of the store, so that the machine reboots only if the store keeps
+// its quorum. An agent or an operator makes it. A claim works only if it has the ID with which the machine takes its slots. With any
+// other ID the member counts as claimed, and its machine reboots without a check. This file finds the claims for which that may be
+// so.
 //
 // Nothing here proposes the right ID. Host names repeat, and a claim for the wrong machine can cost the quorum too.
 
-// ClaimsWithoutAgent returns the claims of voters whose machine has had an agent, and has none now. A reinstalled machine
+// ClaimsWithoutAgent returns the claims of voting members whose machine has had an agent, and has none now. A reinstalled machine
 // leaves such a claim, because it gets a new ID. The result has one claim for each member and machine ID.
 //
-// A slot is no excuse, because a machine is often reinstalled while it holds one. Nor is another machine's claim: a virtual
-// machine and its host need one each, and an old detection makes the right agent give up a member that it cannot find.
+// A claim is returned even if its machine holds a slot, because a machine is often reinstalled while it holds one. It is also
+// returned if another machine claims the same member, for two reasons. A virtual machine and its host need one claim each. And a
+// stale claim from an agent's detection weakens the right agent's claim: that agent gives up the member when it cannot find it.
 func ClaimsWithoutAgent(claims []slots.MemberClaim, fleet *slots.Snapshot) (found []slots.MemberClaim) {
 	var agents []slots.Request
 	isListed := map[string]bool{}
@@ -29,6 +32,7 @@ func ClaimsWithoutAgent(claims []slots.MemberClaim, fleet *slots.Snapshot) (foun
 			isListed[m.ID] = true
 		}
 	}
+	// current has the claims whose machine has a live agent.
 	current := slices.DeleteFunc(slices.Clone(claims), func(c slots.MemberClaim) bool {
 		return !slices.ContainsFunc(agents, func(r slots.Request) bool { return c.IsOf(&r) })
 	})
@@ -69,7 +73,7 @@ func (rd *Reader) UnknownClaims(ctx context.Context, claims []slots.MemberClaim,
 		unknown = slices.DeleteFunc(unknown, func(c slots.MemberClaim) bool { return c.Machine == id })
 	}
 
-	markKnown("") // of external members
+	markKnown("") // the claim of an external member names no machine
 	for _, c := range claims {
 		if c.Source != slots.ClaimOperator {
 			markKnown(c.Machine)

@@ -13,13 +13,15 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
-// This file says what is wrong with one machine, given its line in the plan. Most waits are normal, so most cases become a problem
-// only when they have lasted too long.
+// This file says what is wrong with one machine, given its entry in the plan, a [plan.Machine]. The entry's Holder is the machine's
+// slot, or nil. Its State is that of its agent, or "" if the agent does not respond. Its Standing is how far it is in its reboot:
+// Settled needs none, and Kept needs one but cannot join the queue yet. Most waits are normal, so most cases become a problem only
+// when they have lasted too long.
 
-// OverdueAfter is for how long a machine may need a reboot.
+// OverdueAfter is how long a machine may need a reboot before that becomes a problem.
 const OverdueAfter = 14 * 24 * time.Hour
 
-// triggerGrace is how long the triggers of a machine may take to give their first answer.
+// triggerGrace is how long a machine's triggers, which tell whether it needs a reboot, may take to give their first answer.
 const triggerGrace = 5 * time.Minute
 
 // Diagnose says what is wrong with a machine of a group, for the status, the console and notifications. It needs no
@@ -33,8 +35,10 @@ func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.
 	}
 
 	switch {
-	case !m.IsBroken(), isRecovering(m): // there is nothing to say about its health
-	case m.Failed, p != nil && m.Standing == plan.Settled: // its other problem says it
+	case !m.IsBroken(), isRecovering(m): // it is healthy, or about to be
+	// Its health needs no problem of its own: diagnoseLatent covers a failed machine, and the urgent problem of a settled machine is
+	// already about its health.
+	case m.Failed, p != nil && m.Standing == plan.Settled:
 	default:
 		problems = append(problems, *brokenProblem(MachineUnhealthy, group, m))
 	}
@@ -48,7 +52,8 @@ func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.
 	return problems
 }
 
-// hasDiedWithSlot reports whether a machine would be missing if it had no slot. So 'unlock' alone does not let the others go on.
+// hasDiedWithSlot reports whether an agent has taken a slot for a reboot or an update, and does not respond. After an unlock such a
+// machine counts as missing, so the others may still wait for it until an operator forgets it, which takes it off the list.
 func hasDiedWithSlot(m *plan.Machine) bool {
 	if m.Holder == nil || m.State != "" {
 		return false
@@ -121,6 +126,7 @@ func diagnoseLatent(group string, m *plan.Machine, now time.Time) *Problem {
 	return nil
 }
 
+// namesFailedUnit reports whether the reason names a systemd unit that has failed since the machine's reboot or update.
 func namesFailedUnit(r reason.Reason) bool { return r.Code == reason.Unhealthy && r.Subject != "" }
 
 // machineProblem returns a problem with the reasons that the plan gives for a machine.
@@ -130,7 +136,7 @@ func machineProblem(code Code, kind Kind, m *plan.Machine, advice ...Advice) *Pr
 	return p
 }
 
-// brokenProblem is machineProblem for a machine that [plan.Machine.IsBroken].
+// brokenProblem returns the latent problem of a machine that is unhealthy and has no slot. It adds what that means for the others.
 func brokenProblem(code Code, group string, m *plan.Machine) *Problem {
 	p := machineProblem(code, latent, m, unhealthyAdvice(group, m)...)
 	p.Why += "; " + unhealthyEffect(m)
@@ -140,7 +146,9 @@ func brokenProblem(code Code, group string, m *plan.Machine) *Problem {
 // diagnoseHolder is diagnoseUrgent for a machine with a slot.
 func diagnoseHolder(m *plan.Machine, stuckAfter time.Duration, now time.Time) *Problem {
 	p := diagnoseSlot(m.Holder, m.State != "", stuckAfter, now)
-	if plan.IsUndone(m.Holder) && m.Reasons.Has(reason.DrainFailed, reason.DrainLoop) { // the slot does not tell of that
+	// The machine has given up its reboot and undone its drain. Only its agent's reasons, not the slot, tell that the drain was the
+	// cause.
+	if plan.IsUndone(m.Holder) && m.Reasons.Has(reason.DrainFailed, reason.DrainLoop) {
 		p = machineProblem(MachineFailed, KindFailed, m, slotAdvice(m.Holder)...)
 	}
 	if p != nil && p.Kind == KindFailed {
@@ -149,10 +157,10 @@ func diagnoseHolder(m *plan.Machine, stuckAfter time.Duration, now time.Time) *P
 	return p
 }
 
-// outlook ends the cause of a failure. It says whether a repair is enough to free the machine's slot.
+// outlook returns a sentence to append to the cause of a failure. It says whether a repair is enough to free the machine's slot.
 func outlook(m *plan.Machine) string {
 	switch {
-	case m.Reasons.Has(reason.StayedUp): // that reason says it
+	case m.Reasons.Has(reason.StayedUp): // the sentence of that reason already says when the slot ends
 		return ""
 	case m.RecoversAlone():
 		return ". It continues when its checks pass"
@@ -164,7 +172,8 @@ func outlook(m *plan.Machine) string {
 	return ""
 }
 
-// diagnoseSlot finds a slot that will not be released without a person.
+// diagnoseSlot returns the problem of a slot that will not be released without a person, or nil. hasAgent says whether the agent of
+// its holder responds.
 func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now time.Time) *Problem {
 	p := newProblem(MachineStuck, KindStuck, r.Identity(), slotAdvice(r)...)
 	p.Since = r.PhaseSince.Add(stuckAfter)
@@ -186,11 +195,11 @@ func diagnoseSlot(r *slots.Record, hasAgent bool, stuckAfter time.Duration, now 
 		p.Because(reason.Overdue, "its "+cmp.Or(r.Reason, "restart")+" has not ended within "+limit)
 	case r.Phase == slots.Updating && hasAgent:
 		p.Because(reason.Overdue, overdueUpdate(stuckAfter))
-	case r.Phase == slots.Rebooting: // the status of its agent may outlast it by a minute
+	case r.Phase == slots.Rebooting: // hasAgent proves nothing here: the status may outlast the agent by a minute
 		p.Because(reason.Overdue, "it has not come back within "+limit+" of its reboot")
 	case r.TakenBy == slots.TakenByAgent && !hasAgent:
 		p.Because(reason.NoAgent, "it has a slot, and its agent does not respond")
-	case plan.IsUndone(r):
+	case plan.IsUndone(r): // it has given up its reboot, and keeps the slot until its checks pass
 		p.Because(reason.StayedUp, withReasons("it has not rebooted, and is not healthy "+limit+" after its drain ended", r.Note))
 	default:
 		p.Because(reason.Overdue, withReasons(fmt.Sprintf("its slot has been in phase %s for more than %s", r.Phase, limit), r.Note))
@@ -205,13 +214,14 @@ func waitsWithItsGroup(r *slots.Record, now time.Time) bool {
 	return stopsAll && r.IsStillAsking(now)
 }
 
+// slotFailure returns the code and the sentence for the failure that is recorded in a slot.
 func slotFailure(r *slots.Record) (code reason.Code, finding string) {
 	switch {
 	case r.TakenBy == slots.TakenByRestart:
 		return reason.Unhealthy, plan.Failure(r)
 	case r.StayedUp && !plan.HasFailedUpdate(r):
 		return reason.StayedUp, plan.StayedUp().String() + ": " + r.Failed
-	case r.Updated: // the failure says so
+	case r.Updated: // the text in Failed already mentions the update
 		return reason.Other, r.Failed
 	}
 	return reason.Unhealthy, plan.Failure(r)
@@ -221,7 +231,7 @@ func overdueUpdate(limit time.Duration) string {
 	return "its update has been running for more than " + human.Duration(limit) + ", and nothing interrupts it; if it hangs, end the hanging process there"
 }
 
-// isRecovering reports whether a machine that has failed only waits for health.stable_for.
+// isRecovering reports whether a machine passes its health checks again, but not yet for as long as health.stable_for demands.
 func isRecovering(m *plan.Machine) bool { return m.Reasons.Has(reason.Stabilizing) }
 
 // diagnoseHealth finds a machine without a slot whose checks have been failing for too long.
@@ -239,6 +249,7 @@ func diagnoseHealth(group string, m *plan.Machine, stuckAfter time.Duration, now
 		effect = unhealthyEffect(m)
 	}
 	p := newProblem(MachineStuck, KindStuck, m.Identity(), unhealthyAdvice(group, m)...)
+	// Problems with the same Root count as one cause. Use the root of an unhealthy machine, because that is why this one is stuck.
 	p.Since, p.Step, p.Root = limit, "soak", machineRoot(MachineUnhealthy, m.Identity())
 	p.Because(reason.Unhealthy, "it has been unhealthy for more than "+human.Duration(stuckAfter)+", and "+effect, m.Reasons...)
 	return p

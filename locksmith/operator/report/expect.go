@@ -14,10 +14,13 @@ import (
 )
 
 // This file says when the targets without a problem will act: when each joins the queue, and when the rules then give it a slot.
+// A target (see judge.go) embeds the machine as the report shows it. Its field progress is what its agent has reported to the
+// rollout, and seen is its entry in the plan of its group.
 
 // expectTarget says why a target without a problem waits, and gives it its part in the scenario.
 func (j *judge) expectTarget(t target) {
 	hasBegun := t.IsActive() || t.seen.Holder != nil
+	// A target that has failed again after its update has relapsed. All targets that have not begun wait until it recovers.
 	waitsForRelapsed := len(j.relapsed) > 0 && !t.progress.HoldsBack
 	if waitsForRelapsed && !hasBegun {
 		t.because(reason.New(reason.Canary, "the update has not proved itself on "+line.Few(j.relapsed, ", ", maxNames)))
@@ -37,6 +40,7 @@ func (j *judge) expectTarget(t target) {
 		j.doubtEnd(t.Name)
 	}
 
+	// A target that is already under way needs no place in the simulated queue.
 	if t.IsActive() || j.servesRollout(t.seen.Holder) {
 		j.goesOn = true
 		j.expectEnd(later(j.Now, j.actsSince(t).Add(j.Usual)))
@@ -51,7 +55,7 @@ func (j *judge) expectTarget(t target) {
 	}
 	r := j.request(t.Machine)
 	r.Priority = t.seen.Priority
-	if j.Unit == "" { // its member of the store goes down with it
+	if j.Unit == "" { // a reboot also takes down the member of the store that the machine runs
 		r.Member = t.seen.Member
 	}
 	j.scenario.Asking = append(j.scenario.Asking, plan.Arrival{Request: r, At: asks})
@@ -60,7 +64,8 @@ func (j *judge) expectTarget(t target) {
 // takeReasonsFromPlan replaces what a target has reported to the rollout, if the plan knows better.
 func (j *judge) takeReasonsFromPlan(t target) {
 	switch {
-	case t.seen.AwaitsRollout(), j.awaitsOtherSchedule(t.seen): // the plan tells only of its own request, which this rollout overrides
+	// Keep the target's reasons: the plan tells only of the machine's own request for a reboot, which this rollout overrides.
+	case t.seen.AwaitsRollout(), j.awaitsOtherSchedule(t.seen):
 	case t.Why == "":
 		t.waitsAs(t.seen)
 	case j.Unit == "" && t.seen.Standing != plan.Settled: // the plan follows reboots and updates, but not restarts
@@ -68,14 +73,15 @@ func (j *judge) takeReasonsFromPlan(t target) {
 	}
 }
 
-// awaitsOtherSchedule reports whether a machine's own request waits for another, scheduled rollout, while this rollout has yet
-// to ask.
+// awaitsOtherSchedule reports whether the plan says that a machine waits for another rollout, which is scheduled for later. That wait
+// concerns only the machine's own request for a reboot, and does not delay this rollout.
 func (j *judge) awaitsOtherSchedule(seen *plan.Machine) bool {
 	isOfOther := func(r reason.Reason) bool { return r.Code == reason.RolloutScheduled && r.Subject != j.ID }
 	return slices.ContainsFunc(seen.Reasons, isOfOther)
 }
 
-// hasStaleReason reports whether a target still says that it waits for a pause or an earlier stage of the rollout that is over.
+// hasStaleReason reports whether a target still says that it waits for a pause or an earlier stage of this rollout, although that
+// pause or stage has ended.
 func (j *judge) hasStaleReason(t target) bool {
 	return slices.ContainsFunc(t.Reasons, func(r reason.Reason) bool {
 		switch {
@@ -148,6 +154,7 @@ func (j *judge) asksAt(t target) time.Time {
 // simulate runs the scenario, and sets the expected times. It returns the verdicts on the targets that never get a slot.
 func (j *judge) simulate() (never []slots.Turn) {
 	turns, never := j.scenario.Run(j.fleet, j.Now)
+	// If even the first turn comes after the expiry, no machine is in time.
 	if len(turns) > 0 && !turns[0].At.Before(j.Expires) {
 		for _, t := range turns {
 			j.tooLate = append(j.tooLate, j.pending.Get(t.Identity()).Name)
@@ -170,15 +177,15 @@ func (j *judge) simulate() (never []slots.Turn) {
 	return never
 }
 
-// expectEnd notes that a target will be done at some time.
+// expectEnd moves the expected end of the rollout to end, if that is later. Without a usual duration, the end stays unknown.
 func (j *judge) expectEnd(end time.Time) {
 	if j.Usual > 0 {
 		j.ExpectedEnd = later(j.ExpectedEnd, end.UTC())
 	}
 }
 
-// firstOpenings returns the first moment from a time on at which both a machine's own schedule and that of its group are
-// open. That is never if there is none. Machines that do not tell their schedule are left out.
+// firstOpenings returns for each machine the first moment, at or after from, at which both its own schedule and that of its group are
+// open. A machine without such a moment gets the time never. Machines that do not publish their schedule are left out.
 //
 // An agent reports its window as closed only once it wants a reboot. So to foresee a rollout that has not begun, the windows are
 // computed from the schedule that each agent publishes.
@@ -200,7 +207,8 @@ func firstOpenings(g *slots.GroupView, from, never time.Time) machine.Index[time
 	return openings
 }
 
-// firstOpening leaves out the jitter. It returns from for schedules that cannot be read here: the agent decides anyway.
+// firstOpening is firstOpenings for one schedule, without the agent's jitter. It returns from if a schedule cannot be read here: the
+// result is only an estimate, and the agent decides.
 func firstOpening(group *slots.Schedule, agent *slots.Consent, from, never time.Time) time.Time {
 	config := *agent.Schedule
 	config.Jitter = 0

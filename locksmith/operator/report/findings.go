@@ -12,7 +12,8 @@ import (
 // An update can succeed and still leave work, such as a process that runs old code. This file turns what the agents report of
 // that into a few notes, one for all machines that report the same.
 
-// maxVariants limits the notes of one finding. The targets of a report have the details of all machines.
+// maxVariants limits how many different details of one finding get a note each. The other machines share one note, which refers to
+// the report in JSON.
 const maxVariants = 5
 
 // finding is one kind of fact about the updates of a rollout. No finding stops a rollout.
@@ -37,7 +38,8 @@ var findingsAfter = []finding{
 	{"the update has warnings", func(m *Machine) string { return strings.Join(m.Update.Warnings, "; ") }},
 }
 
-// standbyFinding matters only while machines wait for the canaries.
+// standbyFinding names the services that run on only one elected machine, and that a canary does not run after its update. The soak
+// then proves nothing about them. That matters only while other machines still wait for the canaries.
 var standbyFinding = finding{"the soak tries an elected service only while it runs", func(m *Machine) string {
 	if services := finalFindings(m).OnStandby.String(); services != "" {
 		return services + "; to move one there, run: locksmithctl service move NAME --to HOST"
@@ -52,7 +54,8 @@ func plannedPackages(m *Machine) string {
 	return cmp.Or(m.Preparation.Planned.String(), "nothing")
 }
 
-// finalFindings returns the findings of a machine that is done. Until then, a reboot may still end some of them.
+// finalFindings returns what the update has left on a machine that is done. Before that it returns nothing, because a reboot may
+// still resolve some findings.
 func finalFindings(m *Machine) rollout.Findings {
 	if m.State != rollout.Done {
 		return rollout.Findings{}

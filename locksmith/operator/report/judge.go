@@ -31,20 +31,20 @@ type judge struct {
 	fleet      *slots.Snapshot
 	stuckAfter time.Duration // how long one step may take
 
-	plan      *plan.Plan // of the rollout's group
-	planned   machine.Index[*plan.Machine]
-	pending   machine.Index[*Machine]
-	stage     int                      // the earliest one with a pending target
-	relapsed  []string                 // the targets that have failed again after their update, and hold the others back
-	openings  machine.Index[time.Time] // see firstOpenings
-	monitored bool                     // some agent is alive, and confirms that silent machines are missing
+	plan      *plan.Plan                   // of the rollout's group
+	planned   machine.Index[*plan.Machine] // the machines of that plan
+	pending   machine.Index[*Machine]      // the targets that are neither done nor skipped
+	stage     int                          // the earliest stage with a pending target
+	relapsed  []string                     // the targets that have failed again after their update, and hold the others back
+	openings  machine.Index[time.Time]     // when each machine's window first opens; the rollout's expiry if never
+	monitored bool                         // some agent is alive, and confirms that silent machines are missing
 
-	scenario plan.Scenario
-	goesOn   bool     // some target can continue without an operator
-	tooLate  []string // the targets that cannot begin before the rollout expires
+	scenario plan.Scenario // the simulation that tells when the targets get their slots
+	goesOn   bool          // some target can continue without an operator
+	tooLate  []string      // the targets that cannot begin before the rollout expires
 }
 
-// SlotGroup returns the group whose slots the machines of a rollout take.
+// SlotGroup returns the group whose slots the machines of a rollout take. The restarts of a unit have a group of their own.
 func SlotGroup(r *rollout.Rollout) string {
 	if r.Unit != "" {
 		return unitname.Group(r.Unit)
@@ -159,7 +159,7 @@ func (j *judge) addOnce(p *Problem) {
 	}
 }
 
-// expiry returns the problem of the machines that are too late.
+// expiry returns the problem that the rollout expires before the targets in tooLate get their turn.
 func (j *judge) expiry() Problem {
 	p := groupProblem(reason.NoWindow, "the rollout expires before the turn of "+line.Few(j.tooLate, ", ", maxNames),
 		Advice{"to see why", "locksmithctl --group " + input.ShellWord(j.Group) + " plan"}, Advice{"to see a machine's windows, there", "locksmithd config"})

@@ -14,13 +14,14 @@ import (
 	"github.com/coordd/coordd/recipes"
 )
 
-// usersMaxAge is how long a [Live] remembers whether the store has users.
+// usersMaxAge is how long a [Live] remembers whether the store authenticates its clients.
 const usersMaxAge = time.Minute
 
-// Live is a copy of the fleet and its rollouts, for a program that reads them again and again. Only one goroutine may use it.
+// Live is a copy in memory of the keys of the fleet and its rollouts, for a program that reads them again and again. The embedded
+// Mirror keeps the copy up to date. Only one goroutine may use a Live.
 type Live struct {
 	*mirror.Mirror
-	direct *Reader
+	direct *Reader // reads the store itself, not the copy
 
 	hasUsers   bool
 	usersAsked time.Time
@@ -47,6 +48,7 @@ func (l *Live) Reader(ctx context.Context, now time.Time) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The copy has only keys, and cannot tell whether the store authenticates its clients. So ask the store, and pass the answer on.
 	if now.Sub(l.usersAsked).Abs() >= usersMaxAge {
 		if l.hasUsers, err = l.direct.store.HasUsers(ctx); err != nil {
 			return nil, err
@@ -56,7 +58,8 @@ func (l *Live) Reader(ctx context.Context, now time.Time) (*Reader, error) {
 	return NewReader(l.Client(), l.direct.prefix).KnowingUsers(l.hasUsers), nil
 }
 
-// Read returns the report of a rollout. Scripts act on an outcome, so that comes from the store itself.
+// Read returns the report of a rollout from the copy. If that shows the rollout as over, failed or stuck, Read reads it again from
+// the store itself, because scripts act on such a result and the copy may lag.
 func (l *Live) Read(ctx context.Context, r *rollout.Rollout) (*Report, error) {
 	reader, err := l.Reader(ctx, time.Now())
 	if err != nil {

@@ -37,7 +37,8 @@ func Of(v *rollout.View, fleet *slots.Snapshot, usual time.Duration, now time.Ti
 	return r
 }
 
-// briefOf returns what the record alone tells. It does not see that a rollout has failed or is stuck.
+// briefOf returns what the stored rollout tells without the progress of its machines. It cannot see that a rollout has failed or is
+// stuck.
 func briefOf(r *rollout.Rollout, now time.Time) Brief {
 	b := Brief{Rollout: *r, State: Running, Begins: later(r.Started, r.NotBefore)}
 	b.Summary = fmt.Sprintf("%d of %d done or skipped", r.Machines-r.Pending, r.Machines)
@@ -97,6 +98,7 @@ func machinesOf(v *rollout.View) []Machine {
 	return machines
 }
 
+// reasonsOf returns why a machine waits or has failed. If its agent has reported only a sentence, the reason is made from that.
 func reasonsOf(p *rollout.Progress) reason.List {
 	switch {
 	case p.Why == "":
@@ -115,6 +117,7 @@ func Decided(what string, d *rollout.Decision) string {
 	return withReasons(what, d.Reason)
 }
 
+// stepsOf returns the states that a machine has entered so far, in their order.
 func stepsOf(p *rollout.Progress) []Step {
 	steps := []Step{
 		{rollout.Draining, p.Draining}, {rollout.Updating, p.Updating}, {rollout.Down, p.Down}, {rollout.Checking, p.Checking}, {p.State, p.Ended},
@@ -124,6 +127,7 @@ func stepsOf(p *rollout.Progress) []Step {
 
 // end completes the report of a rollout that is over. What its machines do now has nothing to do with it.
 func (r *Report) end() {
+	// A rollout that has ended while it was paused keeps its machines from rebooting until somebody cancels it.
 	if r.AwaitsCancel(r.Now) {
 		r.Problems = append(r.Problems, diagnoseExpiry(r.ID))
 	}
@@ -208,7 +212,8 @@ func (r *Report) count() {
 	}
 }
 
-// beginning returns when a machine has begun or will begin, for sorting. Those that will not come last.
+// beginning returns when a machine has begun or will begin, for sorting. A machine with no such time gets the expiry, and so comes
+// last.
 func (r *Report) beginning(m *Machine) time.Time {
 	switch {
 	case len(m.Steps) > 0 && m.Steps[0].Step != stuckStep:

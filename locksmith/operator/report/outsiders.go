@@ -13,6 +13,7 @@ import (
 
 // A rollout can be held up from outside: by a pause, by a machine of another group that fills the cluster's limit, or by a canary
 // that it does not include. The verdicts of the rules name those causes. This file says which of them are problems.
+// j.pending has the pending targets, and j.planned the entries in the plan of the rollout's group, which the code calls seen.
 
 // diagnoseObstacle returns the problem of a machine that targets may wait for, or nil if it gets out of the way by itself.
 func (j *judge) diagnoseObstacle(o *slots.Obstacle) *Problem {
@@ -38,7 +39,8 @@ func (j *judge) diagnoseObstacle(o *slots.Obstacle) *Problem {
 	return cmp.Or(j.diagnoseCanary(seen), j.diagnoseBinding(seen))
 }
 
-// diagnoseCountedAsDown is diagnoseObstacle for a machine that fills a limit because it is not healthy.
+// diagnoseCountedAsDown is diagnoseObstacle for an unhealthy machine that has no slot, but counts against the limit of machines that
+// may be down.
 func (j *judge) diagnoseCountedAsDown(seen *plan.Machine) *Problem {
 	m := j.pending.Get(seen.Identity())
 	failedInRollout := m != nil && m.State == rollout.Failed
@@ -64,7 +66,7 @@ func (j *judge) diagnoseCanary(m *plan.Machine) *Problem {
 	limit := m.Since.Add(j.stuckAfter)
 	staysFailed := m.Failed && !isRecovering(m)
 	switch {
-	case m.IsAbsent():
+	case m.IsAbsent(): // diagnoseUrgent covers it
 	case m.Unhealthy:
 		return diagnoseHealth(j.Group, m, j.stuckAfter, j.Now)
 	case staysFailed && j.Now.After(limit):
@@ -76,7 +78,8 @@ func (j *judge) diagnoseCanary(m *plan.Machine) *Problem {
 	return diagnoseUrgent(j.Group, m, j.stuckAfter, j.Now)
 }
 
-// blame adds the problems of all that the verdicts name: the pauses, the damaged keys and the machines.
+// blame adds the problems that keep some targets from ever getting a slot. never has the verdicts on those targets, which name the
+// causes: pauses, damaged keys and other machines.
 func (j *judge) blame(never []slots.Turn) {
 	refusals := distinctRefusals(never)
 	for _, refused := range refusals {
@@ -96,7 +99,8 @@ func (j *judge) blame(never []slots.Turn) {
 		}
 
 		for _, o := range refused.WaitsFor {
-			if m := j.pending.Get(o.Identity()); m != nil && m.hasProblem() { // thousands may, and each is listed already
+			// A target with a problem is in the report already, and there may be thousands of them.
+			if m := j.pending.Get(o.Identity()); m != nil && m.hasProblem() {
 				continue
 			}
 			if p := j.diagnoseObstacle(o); p != nil {

@@ -30,12 +30,13 @@ func NewReader(c *clientv3.Client, prefix string) *Reader {
 	return &Reader{client: c, prefix: prefix, store: rollout.NewStore(c, prefix)}
 }
 
-// KnowingUsers is [rollout.Store.KnowingUsers].
+// KnowingUsers returns a reader that is told whether the store authenticates its clients, and so does not ask the store. It is for a
+// client inside a member of the store, which can only access keys.
 func (rd *Reader) KnowingUsers(has bool) *Reader {
 	return &Reader{rd.client, rd.prefix, rd.store.KnowingUsers(has), rd.dryRun}
 }
 
-// DryRun is [rollout.Store.DryRun].
+// DryRun returns a reader whose [Reader.Store] checks changes as usual, but writes nothing.
 func (rd *Reader) DryRun() *Reader { return &Reader{rd.client, rd.prefix, rd.store.DryRun(), true} }
 
 // IsDryRun reports whether the reader came from DryRun.
@@ -52,7 +53,7 @@ func (rd *Reader) Fleet(ctx context.Context) (*slots.Snapshot, error) {
 	return slots.NewFleet(rd.client, rd.prefix).Snapshot(ctx)
 }
 
-// View reads the fleet, and all of a rollout.
+// View reads the fleet, and the rollout r with its machines and their progress.
 func (rd *Reader) View(ctx context.Context, r *rollout.Rollout) (*rollout.View, *slots.Snapshot, error) {
 	fleet, err := rd.Fleet(ctx)
 	if err != nil {
@@ -80,7 +81,8 @@ func (rd *Reader) ReadWith(ctx context.Context, r *rollout.Rollout, fleet *slots
 	return rd.Of(ctx, v, fleet, now)
 }
 
-// Of is the function [Of], with the usual duration from the history. Without that, the report only lacks the expected times.
+// Of calls the function [Of] with the time that a machine usually holds its slot, which it reads from the history. If the history
+// cannot be read, the report only lacks the expected times.
 func (rd *Reader) Of(ctx context.Context, v *rollout.View, fleet *slots.Snapshot, now time.Time) (*Report, error) {
 	g, err := slots.NewGroup(rd.client, rd.prefix, SlotGroup(&v.Rollout))
 	if err != nil {
@@ -128,7 +130,8 @@ func (rd *Reader) InEffect(ctx context.Context, group string, now time.Time) ([]
 	return slices.DeleteFunc(all, func(r *rollout.Rollout) bool { return !r.IsInEffect(now) }), nil
 }
 
-// Plan is [plan.Read] with the rollouts and the refused clients of the group. A user who may not read those gets the plan without them.
+// Plan returns the plan of a group as [plan.Read] does, and adds the group's rollouts and the FleetLock clients that were refused a
+// slot. A user who may not read those gets the plan without them.
 func (rd *Reader) Plan(ctx context.Context, g *slots.Group) (*plan.Plan, error) {
 	fleet, err := g.Snapshot(ctx)
 	if err != nil {

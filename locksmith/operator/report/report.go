@@ -23,7 +23,7 @@ const (
 	Running   State = "running"   // some machine can go on, perhaps only in its next window
 	Paused    State = "paused"
 	Failed    State = "failed"   // no machine can go on without a person, and one has failed
-	Stuck     State = "stuck"    // likewise, but none has failed
+	Stuck     State = "stuck"    // no machine can go on without a person, but none has failed
 	Done      State = "done"     // all machines are done or skipped
 	Canceled  State = "canceled" // by a person, or by a restore of the store
 	Expired   State = "expired"
@@ -32,16 +32,16 @@ const (
 // IsOver reports whether no machine will begin to act.
 func (s State) IsOver() bool { return slices.Contains([]State{Done, Canceled, Expired}, s) }
 
-// IsOutcome reports whether a wait for the rollout ends.
+// IsOutcome reports whether the state ends a [Wait]: the rollout is over, or cannot go on without a person.
 func (s State) IsOutcome() bool { return s.IsOver() || s == Failed || s == Stuck }
 
-// Brief is a rollout in a list.
+// Brief is the short form of a report, which a list of rollouts shows.
 type Brief struct {
 	rollout.Rollout
 	State   State     `json:"state"`
 	Summary string    `json:"summary"` // such as "47 of 50 done, 1 failed, 2 stuck"
 	Begins  time.Time `json:"begins"`  // the later one of Started and NotBefore
-	// Binds says why the rollout keeps its machines from all automatic reboots. One that is over may still do so.
+	// Binds says why the rollout keeps its machines from all automatic reboots. A rollout that expired while paused still does so.
 	Binds reason.Reason `json:"binds,omitzero"`
 }
 
@@ -61,14 +61,16 @@ type Report struct {
 	// outside the rollout.
 	Problems []Problem `json:"problems"`
 	Targets  []Machine `json:"targets"`           // by stage, then in the order in which they begin
-	Kernels  []Kernel  `json:"kernels,omitempty"` // with an outcome
+	Kernels  []Kernel  `json:"kernels,omitempty"` // set only if State.IsOutcome
 	LeftOut  []LeftOut `json:"left_out,omitempty"`
 
-	Notes []string `json:"notes,omitempty"` // of an update: what the machines will install, and what their updates have left
+	Notes []string `json:"notes,omitempty"` // what an update will install, and what work it has left for a person
 
-	// Only at the start.
+	// The following fields are set only in the report that the start of a rollout returns.
 
-	Selection string `json:"selection,omitempty"` // see [rollout.Request.Selection]
+	// Selection is a digest of the rollout's machines. A caller can pass the digest from a dry run as [rollout.Request.Selection], so
+	// that the real start is refused if it would choose other machines.
+	Selection string `json:"selection,omitempty"`
 	Caveats
 }
 
@@ -82,12 +84,12 @@ func (r *Report) Untried() (names []string) {
 	return names
 }
 
-// Counts has each machine of a rollout once.
+// Counts counts the machines of a rollout by their state. Each machine is in exactly one of the first six fields.
 type Counts struct {
 	Done    int `json:"done"`
 	Skipped int `json:"skipped"`
 	Failed  int `json:"failed"`
-	Stuck   int `json:"stuck"`  // also missing, or refusing
+	Stuck   int `json:"stuck"`  // includes the machines that are missing or refuse the rollout
 	Active  int `json:"active"` // draining, updating, down or checking
 	Waiting int `json:"waiting"`
 
@@ -100,7 +102,7 @@ type Counts struct {
 // Skipped is the state of a machine that an operator has taken out of the rollout.
 const Skipped rollout.State = "skipped"
 
-// stuckStep is the step from which a machine needs a person, although it has not failed.
+// stuckStep is the [Step] that marks when a machine began to need a person, although it has not failed.
 const stuckStep rollout.State = "stuck"
 
 // Machine is a machine of a rollout.
@@ -110,14 +112,14 @@ type Machine struct {
 	Hostname string `json:"hostname,omitempty"`
 	Zone     string `json:"zone,omitempty"`
 	Stage    int    `json:"stage"`
-	Attempt  int    `json:"attempt"`
+	Attempt  int    `json:"attempt"` // begins at 1, and grows with each retry
 
 	State    rollout.State `json:"state"`
 	Stuck    bool          `json:"stuck,omitempty"` // it has not failed, but has a problem
-	Held     bool          `json:"held,omitempty"`
+	Held     bool          `json:"held,omitempty"`  // an operator has put it on hold, so that it stays up
 	Why      string        `json:"why,omitempty"`
-	Reasons  reason.List   `json:"reasons,omitempty"` // those in Why, or the first of them
-	Steps    []Step        `json:"steps,omitempty"`   // after the wait; each lasts until the next
+	Reasons  reason.List   `json:"reasons,omitempty"` // Why in a form for programs; may cover only its beginning
+	Steps    []Step        `json:"steps,omitempty"`   // the states since it stopped waiting; each lasts until the next
 	Expected time.Time     `json:"expected,omitzero"` // when it will probably get its slot
 
 	Hold *slots.MachineHold `json:"hold,omitempty"` // if it is Held
@@ -125,8 +127,8 @@ type Machine struct {
 	Kernel       string `json:"kernel,omitempty"` // "" while it is down for its reboot
 	KernelBefore string `json:"kernel_before,omitempty"`
 
-	Preparation rollout.Preparation `json:"preparation,omitzero"` // until the update begins
-	Update      rollout.Update      `json:"update,omitzero"`      // from when it begins
+	Preparation rollout.Preparation `json:"preparation,omitzero"` // how the update is being prepared; set until it begins
+	Update      rollout.Update      `json:"update,omitzero"`      // what the update has done; set once it begins
 
 	noticed time.Time // when its agent saw the attempt; zero if it has not
 }
@@ -142,7 +144,7 @@ func (m *Machine) because(why reason.Reason) {
 	m.Why = m.Reasons.String()
 }
 
-// waitsAs takes over the reasons from a plan, if that has any.
+// waitsAs replaces the machine's reasons with those that the plan of its group gives, if the plan gives any.
 func (m *Machine) waitsAs(planned *plan.Machine) {
 	if len(planned.Why) > 0 {
 		m.Why, m.Reasons = strings.Join(planned.Why, "; "), planned.Reasons

@@ -15,7 +15,8 @@ import (
 // This file tells an operator how a rollout continues past a target with a problem: by a retry or a skip. A skip only takes the
 // machine out of the rollout, so the rules of the slots may still make the others wait for it.
 
-// adviseOnTargets adds those commands to the problems of the targets.
+// adviseOnTargets adds to the problem of each target the commands that let the rollout continue: retry, skip and, if the others would
+// still wait for the machine, forget, which makes the rules ignore it.
 func (j *judge) adviseOnTargets() {
 	mustForget := j.awaitedAfterSkip()
 	for i := range j.Problems {
@@ -32,7 +33,8 @@ func (j *judge) adviseOnTargets() {
 			if p.Reasons.Has(reason.Standby) { // a skip would leave the bad version on the standbys
 				skip = Advice{"to cancel the rollout", slots.Locksmithctl("rollout cancel", j.ID)}
 			}
-		case p.Kind == KindMissing: // to forget it does not always help the rollout
+		// The usual advice is to forget a missing machine, which does not always help the rollout. It is added below if it does.
+		case p.Kind == KindMissing:
 			p.Advice = nil
 		}
 
@@ -60,7 +62,7 @@ func (j *judge) awaitedAfterSkip() machine.Index[bool] {
 		if m == nil || seen == nil {
 			continue
 		}
-		isRebooting := j.Unit == "" && m.State == rollout.Down // its status may outlast it by a minute
+		isRebooting := j.Unit == "" && m.State == rollout.Down // the status may outlast the agent by a minute
 		if seen.State == "" || isRebooting {
 			isLost.Set(m.Identity(), true)
 		}
@@ -69,6 +71,7 @@ func (j *judge) awaitedAfterSkip() machine.Index[bool] {
 		return nil
 	}
 
+	// Build the fleet as it would be without the slots and the agents of the lost machines.
 	after := *j.fleet
 	after.Groups = map[string]*slots.GroupView{}
 	for name, g := range j.fleet.Groups {

@@ -14,6 +14,9 @@ import (
 
 // This file finds the problem of a target. [Diagnose] knows what can be wrong with any machine. A rollout adds its own cases,
 // such as a machine that refuses it, or whose window opens too late.
+//
+// A target (see judge.go) embeds the machine as the report shows it. Its field progress is what its agent has reported to the
+// rollout, and seen is its entry in the plan of its group. j.stuckAfter is how long one step may take.
 
 // diagnoseTarget returns the problem of a target, or nil. The first case that applies is the one to mend first.
 func (j *judge) diagnoseTarget(t target) *Problem {
@@ -26,8 +29,9 @@ func (j *judge) diagnoseTarget(t target) *Problem {
 		return p
 	}
 
-	// A slot times the steps of its holder, and tells what helps.
-	var own *Problem // what the machine would have without the rollout
+	// If the machine has a slot, diagnose that first: the slot records when each step began, and determines the advice. A slot that
+	// has no problem, and is in the phase that the target reports, shows that all is well.
+	var own *Problem // the problem that the machine would have even without the rollout
 	if slot := t.seen.Holder; slot == nil {
 		own = diagnoseUrgent(j.Group, t.seen, j.stuckAfter, j.Now)
 	} else if p := j.diagnoseKeptSlot(t); p != nil || slot.Phase == phases[t.State] {
@@ -54,11 +58,11 @@ func (j *judge) diagnoseTarget(t target) *Problem {
 		p.Advice = []Advice{{"to end the hold", slots.Locksmithctl("--group "+input.ShellWord(j.Group)+" unhold", t.Name)}}
 	case t.Preparation.Error != "" && !t.seen.IsAbsent():
 		return j.diagnosePreparation(t)
-	case t.seen.Holder != nil: // it waits for the end of another slot, which is in time
+	case t.seen.Holder != nil: // it waits until its slot for something else ends, and that slot is not overdue
 		return nil
 	case cannotReboot && j.Unit == "":
 		return own
-	case j.openings.Get(t.Identity()).Equal(j.Expires):
+	case j.openings.Get(t.Identity()).Equal(j.Expires): // the expiry stands for "never"
 		p.Because(reason.NoWindow, "no window will open for it: its expected_duration must fit into its own windows and those of the group")
 	default:
 		return j.diagnoseWait(t)
@@ -106,7 +110,7 @@ func (j *judge) diagnoseKeptSlot(t target) *Problem {
 	return p
 }
 
-// diagnoseSlot returns the problem of any slot, or nil. The failure in a slot is none while its holder is about to try again.
+// diagnoseSlot returns the problem of any slot, or nil. A failure in a slot is no problem while its holder is about to try again.
 func (j *judge) diagnoseSlot(slot *slots.Record) *Problem {
 	seen := j.planned.Get(slot.Identity())
 	hasAgent := seen == nil || seen.State != ""
@@ -128,7 +132,7 @@ func ServesRetry(r *rollout.Rollout, kept *slots.Record) bool {
 	return r.Update && kept.Updated
 }
 
-// isRetrying reports whether an operator has just let a target act again. A new update does that too. m may be nil.
+// isRetrying reports whether an operator has just let a target act again, by a retry or by starting a new update. m may be nil.
 func (j *judge) isRetrying(m *Machine) bool {
 	if m == nil || m.State != rollout.Waiting {
 		return false
@@ -148,7 +152,7 @@ func (j *judge) overdue(t target, state string, since time.Time) *Problem {
 	p := newProblem(RolloutStuck, KindStuck, t.Identity())
 	p.Since, p.Step = limit, string(phases[t.State])
 	p.Because(reason.Overdue, fmt.Sprintf("it has been %s for more than %s", state, human.Duration(j.stuckAfter)))
-	p.Why = withReasons(p.Why, t.Why) // that may tell more than its reasons
+	p.Why = withReasons(p.Why, t.Why) // t.Why may tell more than t.Reasons
 	p.Reasons = append(p.Reasons, t.Reasons...)
 	return p
 }
@@ -168,10 +172,12 @@ func (j *judge) diagnosePreparation(t target) *Problem {
 
 // diagnoseWait finds a target that should have asked for a slot long ago.
 func (j *judge) diagnoseWait(t target) *Problem {
-	if !t.progress.Blocked.IsZero() { // a restart; the agent's status tells only of reboots
+	// A blocked restart shows only in the progress, because the agent's status tells only of reboots.
+	if !t.progress.Blocked.IsZero() {
 		return j.overdue(t, "blocked", t.progress.Blocked)
 	}
 
+	// Count the wait from when the machine should have noticed the rollout. In a large rollout, that takes a while.
 	noticed := j.Started
 	if j.IsLarge() {
 		noticed = noticed.Add(rollout.NoticeTime)

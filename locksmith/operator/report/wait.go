@@ -17,19 +17,20 @@ const (
 	settleTime = 3 * time.Second
 )
 
-// Rest bounds the share of the CPU of a loop that reads the whole fleet.
+// Rest computes the pauses of a loop that reads the whole fleet, so that the loop takes only a small share of the CPU.
 type Rest struct{ last time.Duration }
 
-// After returns the pause after a read. It is in proportion to the shorter of the last two: one slow read may only have waited
-// for an election.
+// After returns the pause after a read that has lasted for took. The pause is in proportion to the shorter of the last two reads,
+// because one slow read may only have waited for the store to elect a leader.
 func (r *Rest) After(took time.Duration) time.Duration {
 	work := min(took, r.last)
 	r.last = took
 	return min(max(minRest, restFactor*work), maxRest)
 }
 
-// Wait calls read until the rollout has an outcome, and returns the last report. read returns nil if the store does not answer:
-// a rollout may reboot its members. Wait returns the first error of read, or that of ctx.
+// Wait calls read until the rollout is over, has failed or is stuck, and returns the last report. If the store does not answer, read
+// must return neither a report nor an error, and the wait goes on: a rollout may reboot the members of the store. Wait returns the
+// first error of read, or that of ctx.
 func Wait(ctx context.Context, read func() (*Report, error)) (*Report, error) {
 	var halted time.Time // since when it is failed or stuck
 	var rest Rest

@@ -39,7 +39,9 @@ const (
 // rolloutKeys is the prefix of the keys of rollouts that agents only read.
 var rolloutKeys = rollout.Prefix(slots.DefaultPrefix)
 
-// Config has the dependencies of a [Handler]. The fields are those of coordd.Reboots.
+// Config has what a [Handler] needs from the member of the store in which it runs. The fields are those of coordd.Reboots. User names
+// the user of a request, Changed signals a change of the keys below a prefix, and Protected says that the store authenticates its
+// clients even if the request has no user.
 type Config struct {
 	Client    *clientv3.Client
 	User      func(context.Context) (string, error)
@@ -157,7 +159,8 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// identify finds out who makes a request, for the history.
+// identify sets q.by to who makes a request, such as "ann@10.0.0.5", for the history. It also notes in q.hasUsers whether the store
+// authenticates its clients.
 func (h *Handler) identify(r *http.Request, q *request) error {
 	user, err := h.User(r.Context())
 	address, _, _ := net.SplitHostPort(r.RemoteAddr)

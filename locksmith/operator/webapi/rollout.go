@@ -12,6 +12,8 @@ import (
 )
 
 // This file has the routes below rollout/. Each does what the command of 'locksmithctl rollout' with the same name does.
+// The type request (request.go) is one decoded HTTP request. q.has tells whether it names a field at all, q.reports reads rollouts,
+// and q.actions changes them.
 
 // rolloutFields are the fields of requests about rollouts.
 type rolloutFields struct {
@@ -29,7 +31,8 @@ type rolloutFields struct {
 	DryRun     bool     `json:"dry_run"`
 }
 
-// rejectEmpty returns an error if a field of a rollout is there but empty. Without it, the request would mean more machines.
+// rejectEmpty returns an error if the request names one of these fields but leaves it empty. To treat such a field as left out would
+// be dangerous: "machines": [] would then select all machines of the group.
 func (q *request) rejectEmpty() error {
 	for _, f := range []struct {
 		name   string
@@ -73,7 +76,9 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 	if !q.has("group") || string(q.fields["group"]) == "null" { // an empty body must not reboot machines
 		return nil, invalid("group is missing: name the group whose machines are meant")
 	}
-	if q.wantsExcerpt() && !q.DryRun { // nobody must take it for the number of machines that reboot
+	// An excerpt is an answer that lists only some machines, by the field limit or find. A real start refuses these fields, so that
+	// nobody mistakes limit for the number of machines that reboot.
+	if q.wantsExcerpt() && !q.DryRun {
 		return nil, invalid("limit only shortens the answer of a dry run: choose machines with machines or zones")
 	}
 
@@ -97,7 +102,8 @@ func (q *request) startRollout(ctx context.Context) (_ any, err error) {
 	return q.cutReport(started), nil
 }
 
-// period reads at and expires. The server does not know the time zone of its client, so a time that depends on it is refused.
+// period reads the fields at and expires. The server does not know the time zone of its client, so it refuses a time that depends on
+// the zone.
 func (q *request) period(now time.Time) (notBefore, expires time.Time, err error) {
 	// Read both fields in two zones. A time that needs no zone is the same in both.
 	var begins, ends [2]time.Time
@@ -172,13 +178,15 @@ func (q *request) skip(ctx context.Context) (any, error) {
 	return q.actions().Skip(ctx, r, q.Machines, q.Reason)
 }
 
-// waitForRollout answers when a rollout has an outcome. That may take days, so it counts against maxReaders only during each read.
+// waitForRollout answers when a rollout is over, has failed or is stuck. That may take days, and only maxReaders requests may read
+// the store at once. So each poll goes through h.respond, which takes one of those places and gives it back afterwards.
 func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *request) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	defer context.AfterFunc(h.Client.Ctx(), cancel)() // the member stops
+	defer context.AfterFunc(h.Client.Ctx(), cancel)() // end the wait when this server stops
 
-	// The first read chooses the rollout. No read returns a document, so respond sends nothing.
+	// The first poll chooses the rollout, and later polls keep to it. Each passes its report out through last and returns no
+	// document, so that respond sends nothing to the client yet.
 	var chosen *rollout.Rollout
 	outcome, err := report.Wait(ctx, func() (last *report.Report, err error) {
 		err = h.respond(ctx, w, func(ctx context.Context) (any, error) {
@@ -194,7 +202,8 @@ func (h *Handler) waitForRollout(w http.ResponseWriter, r *http.Request, q *requ
 			last, err = q.reports().Read(ctx, chosen)
 			return nil, err
 		})
-		if chosen != nil && errors.Is(err, context.DeadlineExceeded) { // the wait outlasts an outage of the store
+		// The store did not answer in time. Without a report and an error, Wait polls again, and so outlasts the outage.
+		if chosen != nil && errors.Is(err, context.DeadlineExceeded) {
 			return nil, nil
 		}
 		return last, err

@@ -49,12 +49,13 @@ func (h *Handler) changes(ctx context.Context, w http.ResponseWriter) error {
 	return h.stream(ctx, w, read, func() time.Duration { return changeDelay })
 }
 
-// stream sends a document now, and with a delay after each change, until the client or the member ends it. It only returns
-// errors from before the first document; it sends later ones to the client.
+// stream sends the document that read returns, at once and again after each change, until the client leaves or the server stops.
+// After a change it waits for the time that delay returns. It returns an error only if the first document could not be sent. A later
+// error goes to the client as the last line.
 func (h *Handler) stream(ctx context.Context, w http.ResponseWriter, read func(context.Context) (any, error), delay func() time.Duration) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(h.Client.Ctx(), cancel)() // the member stops
+	defer context.AfterFunc(h.Client.Ctx(), cancel)() // end the stream when this server stops
 
 	err := h.next(ctx, w, read)
 	if err != nil && ctx.Err() == nil {
