@@ -39,7 +39,7 @@ type Config struct {
 	Version string   // of the program, for operators
 	Boots   []string // earlier boot ids of the machine that other programs have saved
 
-	// DroppedSettings is for [slots.Status].
+	// DroppedSettings is published in the machine's status: see [slots.Status].
 	DroppedSettings []string
 
 	// OthersReboot says that the notes name a program that reboots the machine without a slot.
@@ -64,19 +64,19 @@ type Config struct {
 type Agent struct {
 	Config
 
-	journal     journal.Journal
-	requests    trigger.Requests
-	participant participant.Participant
-	updater     updater.Updater
-	bootCheck   bootcheck.Daemons
-	pipeline    pipeline.Pipeline
-	notice      shutdown.Notice
-	canary      canary.Watch
-	presence    presence.Presence
-	poller      poller
+	journal     journal.Journal         // what the agent remembers on the disk
+	requests    trigger.Requests        // whether and why the machine needs a reboot
+	participant participant.Participant // the machine's tasks in rollouts
+	updater     updater.Updater         // the steps of a package update
+	bootCheck   bootcheck.Daemons       // the daemons that must be back after a boot
+	pipeline    pipeline.Pipeline       // the slot, and the steps that are taken with it
+	notice      shutdown.Notice         // the warning of users, and shutdown -c
+	canary      canary.Watch            // the health that later stages rely on
+	presence    presence.Presence       // the machine's status and its place in the queue
+	poller      poller                  // the periodic check for changes in the store
 
-	terms    admission.Terms // that a request for a reboot is checked against
-	hasTerms bool            // false: the next check reads them
+	terms    admission.Terms // what a request for a reboot is checked against
+	hasTerms bool            // terms is current; if not, the next check reads it from the store
 
 	state     State
 	since     time.Time   // when the state was entered
@@ -93,7 +93,7 @@ type Agent struct {
 	// What the last comparison of the machine with the store has found: see compare.go.
 	compared  time.Time
 	foreign   string // who else has a slot with the machine's id
-	hasNoSlot bool   // in any group; a poll notices when that may have changed
+	hasNoSlot bool   // the machine has no slot in any group; a poll notices when that may have changed
 }
 
 // New returns an agent in state Starting.
@@ -123,6 +123,7 @@ func (a *Agent) State() State { return a.state.published() }
 func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, err error) {
 	// Read: a machine that only waits looks for changes on the machine and in the store.
 	if a.state.isWithoutSlot() {
+		// The list of daemons is kept fresh in case of a crash, but only while the machine is healthy and nobody else has its slot.
 		a.bootCheck.Refresh(ctx, now, !a.journal.IsUnhealthy() && a.foreign == "")
 		if a.Group != nil {
 			a.watchSchedule(ctx, now)
@@ -177,6 +178,8 @@ func (a *Agent) followRollouts(ctx context.Context, now time.Time) {
 func (a *Agent) act(ctx context.Context, now time.Time) (idle time.Duration, err error) {
 	if a.state == Starting {
 		if err = a.start(ctx, now); err == nil {
+			// start has read why the machine last rebooted. Without the file, an agent that is restarted by hand may reboot for the
+			// same request again.
 			a.journal.RemoveLastReboot()
 		}
 		return 0, err
@@ -195,7 +198,7 @@ func (a *Agent) act(ctx context.Context, now time.Time) (idle time.Duration, err
 	return a.stepOfState(ctx, now)
 }
 
-// lookAfterMachine has the duties of an agent whose machine is in service. moved is true if the state has changed.
+// lookAfterMachine does the periodic work of an agent whose machine is in service. moved is true if the state has changed.
 func (a *Agent) lookAfterMachine(ctx context.Context, now time.Time) (moved bool, err error) {
 	if moved, err := a.reconcile(ctx, now); moved || err != nil {
 		return moved, err
@@ -265,7 +268,7 @@ func (a *Agent) stepOfState(ctx context.Context, now time.Time) (idle time.Durat
 func (a *Agent) stepTimeout() time.Duration {
 	const checks, exchanges = 5, 30 // per step, at most: see reconcile, wait and the list of daemons
 	d := checks*setup.CheckTimeout + exchanges*setup.StoreTimeout
-	if a.participant.Follows() { // the same again: see [participant.Participant.Step]
+	if a.participant.Follows() { // [participant.Participant.Step] may need as many checks and exchanges again
 		d *= 2
 	}
 	if a.State().isOneOf(Draining, Updating, Rebooting, Verifying, Failed, GivingUp) { // these may run hooks
@@ -274,16 +277,17 @@ func (a *Agent) stepTimeout() time.Duration {
 	return d
 }
 
-// callTimeout is the limit for all hooks of one side, and for logind, which uses its timeout twice.
+// callTimeout returns the time limit for all hooks before a reboot, for all hooks after it, or for the call of logind, which may
+// use its timeout twice.
 func (a *Agent) callTimeout() time.Duration {
 	hooks := &a.Settings.Hooks
-	const brakes = 3 * setup.StoreTimeout // before each program
+	const brakes = 3 * setup.StoreTimeout // the brakes are checked before each hook
 	programs := time.Duration(max(len(a.Settings.HooksOf("before")), len(a.Settings.HooksOf("after")))) * (hooks.Timeout + brakes)
 	return max(programs, 2*a.Settings.Reboot.Timeout) + time.Minute
 }
 
-// transition changes the state. why tells operators what the machine waits for in the new state.
-// Operators notice no transition within a published state.
+// transition changes the state. why tells operators what the machine waits for in the new state. A change between a state and its
+// substates is neither logged nor published.
 func (a *Agent) transition(next State, now time.Time, why ...reason.Reason) {
 	if !slices.Contains(states[a.state].next, next) {
 		panic(fmt.Sprintf("agent: %s cannot become %s", a.state, next))
@@ -293,6 +297,7 @@ func (a *Agent) transition(next State, now time.Time, why ...reason.Reason) {
 	if a.State() == was {
 		return
 	}
+	// While the machine is on its way down, its lock-timer@ units leave their scheduled jobs to other machines.
 	a.Warn("cannot tell lock-timer@ whether jobs may begin", a.Candidates.PostponeJobs(next.postponesJobs()))
 
 	args := []any{"state", a.State().String(), "was", was.String()}
@@ -333,8 +338,11 @@ func (a *Agent) current() *pipeline.Pipeline {
 	}
 
 	r.ForRollout, r.IsRepair = a.requests.IsForRollout, a.updater.IsRepair()
+	// WasDrained says that hooks have drained the machine in this boot, perhaps for an earlier attempt, so it may be serving again.
+	// IsDrained says that it is certainly out of service, which lets the pipeline skip its check of the limits.
 	r.WasDrained = a.journal.Drained == a.BootID && len(a.Settings.HooksOf("before")) > 0
-	// If the hooks have only stopped a service, a package may have started it again.
+	// UndrainsFirst means that the drain makes the health checks fail, as when the hooks stop a service. The update of a package
+	// may have started that service again, so such a machine does not count as certainly drained.
 	staysDrained := a.State().isOneOf(Updating, Rebooting) && !a.updater.UndrainsFirst()
 	r.IsDrained = r.WasDrained && staysDrained
 
@@ -352,7 +360,7 @@ func (a *Agent) current() *pipeline.Pipeline {
 	return &a.pipeline
 }
 
-// withChecks is current for a step in which the pipeline may ask whether the machine serves.
+// withChecks returns the pipeline as current does, and also lets it run the health checks to learn whether the machine serves.
 func (a *Agent) withChecks(now time.Time) *pipeline.Pipeline {
 	p := a.current()
 	p.Admission.Examine = func(ctx context.Context) health.Verdict {
@@ -362,7 +370,8 @@ func (a *Agent) withChecks(now time.Time) *pipeline.Pipeline {
 	return p
 }
 
-// runChecks runs the health checks of the settings, and then those of the last update.
+// runChecks runs the health checks of the settings, and then those of the last update. instances identifies the running instances
+// of the checked units: it changes when one of them restarts.
 func (a *Agent) runChecks(ctx context.Context, now time.Time) (instances string, failed error) {
 	instances, failed = a.CheckHealth(ctx)
 	if failed == nil {
@@ -386,7 +395,7 @@ func (a *Agent) slot() *slots.Slot { return a.pipeline.Slot() }
 // note returns a reason that only people read.
 func note(text string) reason.Reason { return reason.New(reason.Other, text) }
 
-// onSlot is InStore for the machine's slot. Without a slot it does nothing.
+// onSlot runs an exchange with the store about the machine's slot: see [setup.Setup.InStore]. Without a slot it does nothing.
 func (a *Agent) onSlot(ctx context.Context, exchange func(ctx context.Context) error) error {
 	if a.slot() == nil {
 		return nil
@@ -394,7 +403,7 @@ func (a *Agent) onSlot(ctx context.Context, exchange func(ctx context.Context) e
 	return a.InStore(ctx, exchange)
 }
 
-// record writes a phase of this grant under the current boot id.
+// record writes the phase that the machine has reached, and the current boot id, into its slot in the store.
 func (a *Agent) record(ctx context.Context, phase slots.Phase, note string) error {
 	return a.onSlot(ctx, func(ctx context.Context) error { return a.current().Record(ctx, phase, note) })
 }

@@ -19,9 +19,9 @@ type stop struct {
 	why  reason.List
 }
 
-// brakes checks what operators stop a reboot with: unlock, a pause, a rollout, the window, shutdown -c, and the end of their
-// command. It returns nil if none of them does. It is quick, so it also runs before each program of the drain, and last before
-// the agent asks logind.
+// brakes checks whether an operator has stopped the reboot: by releasing the slot, by a pause, by a change of the rollout or the
+// window, by shutdown -c, or by ending 'locksmithctl reboot'. It returns nil if not. It is quick, so it also runs before each
+// program of the drain, and last before the agent asks logind.
 func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, error) {
 	if why := a.whyWithdrawn(clock()); len(why) > 0 {
 		return &stop{Idle, why}, nil
@@ -43,7 +43,7 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 		return &stop{Idle, why}, nil
 	}
 
-	// The other brakes work without the store. It may have taken seconds, so use the newest settings.
+	// The other brakes work without the store. The store may have taken seconds to answer, so use the newest settings.
 	a.refresh()
 	p := a.current()
 	if why := p.Admission.Closed(&p.Request, clock()); len(why) > 0 {
@@ -56,7 +56,8 @@ func (a *Agent) brakes(ctx context.Context, clock func() time.Time) (*stop, erro
 	return nil, errors.Join(err, storeErr)
 }
 
-// maxDrainedDoubt is how long a drained machine waits for an answer of the brakes. Then it goes back to work.
+// maxDrainedDoubt is how long a drained machine waits while the brakes cannot be checked. Then it gives up the attempt, and goes
+// back into service.
 const maxDrainedDoubt = time.Minute
 
 // applyBrakes gives up the attempt if a brake stops it. stopped is also true after an error: the machine must not go on.

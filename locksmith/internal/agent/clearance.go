@@ -7,9 +7,10 @@ import (
 	"github.com/coordd/coordd/locksmith/internal/agent/setup"
 )
 
-// A drained machine needs two steps to begin its update or its reboot. The first step checks the machine, and clears it.
-// That check takes time, so the second step checks the brakes and the slot again, and acts at once. Both steps renew the
-// handover, because the agent or a candidate may have restarted since the drain.
+// A drained machine needs two steps to begin its update or its reboot. The first step checks the machine, and moves it to
+// ClearedToUpdate or ClearedToReboot. That check takes time, so the second step checks the brakes and the slot again, and acts at
+// once. Both steps repeat the handover of the elected services to other machines, because the agent or a service's candidate may
+// have restarted since the drain.
 
 // runLastCheck is the first step, that of Updating and Rebooting. If the check does not pass, the machine waits or gives up.
 func (a *Agent) runLastCheck(ctx context.Context, now time.Time) (time.Duration, error) {

@@ -109,7 +109,7 @@ func (a *Agent) find(ctx context.Context) (own *slots.Slot, do action, why strin
 	for _, slot := range found {
 		r := &slot.Record
 		isInGroup := r.Group == a.Group.Name()
-		mayHaveMoved := r.TakenBy == slots.TakenByAgent && r.Hostname != "" // to this group, while it had the slot
+		mayHaveMoved := r.TakenBy == slots.TakenByAgent && r.Hostname != "" // the machine may have changed its group since
 		action, because := a.compare(r)
 		isOwn := action == resume || action == verifyAndRelease
 		if isOwn && (isInGroup || mayHaveMoved) {
@@ -136,7 +136,7 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 		return false, nil
 	}
 	a.compared = now
-	a.notice.EndPlaceholder(ctx, now) // of an earlier agent
+	a.notice.EndPlaceholder(ctx, now) // an earlier agent may have left one
 	a.notice.CheckScheduledShutdown(ctx)
 
 	// A machine that had no slot and is not drained need not ask again while the polls succeed.
@@ -154,7 +154,7 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 	switch {
 	case do == noAction, do == leaveAlone:
 		return false, nil
-	case do == resume && a.state == Queued: // the queue returns the slot
+	case do == resume && a.state == Queued: // the next request in the queue will return this slot
 		return false, nil
 	case do == resume && a.state == BackingOff, // the attempt is over
 		do == verifyAndRelease && !a.journal.IsDrained(): // the machine returned long ago
@@ -179,8 +179,9 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 	return true, a.verifyReturn(ctx, now, slot, why)
 }
 
-// unlessRestored returns err, unless that says that the slot of a machine which is out of service has ended, and the store has
-// never heard of that slot. Then nobody has released it: the store was restored, and the machine takes a slot again.
+// unlessRestored handles the error of a machine that is out of service and finds its slot gone. If the store has never heard of
+// that slot, nobody has released it: the store was restored from a backup. The machine then takes a slot again, and the result is
+// nil. Any other error is returned as it is.
 func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) error {
 	if !errors.Is(err, slots.ErrNotHeld) {
 		return err

@@ -71,6 +71,17 @@
 //   - The journal is the agent's file in the state directory. It has what the next agent needs after a crash or a boot.
 //   - A claim is a random name for one request for a slot. By it, a machine tells its own slot from that of a clone.
 //   - The placeholder is a shutdown that is scheduled far in the future, so that shutdown -c has something to cancel.
+//   - A trigger is a source of requests for a reboot. A blocker is a check on the machine that can forbid one.
+//   - A slot is the group's permission for one machine to be out of service. Its fence is a number that identifies the grant.
+//   - The terms of a group are its policy and its schedule, as the store has them.
+//   - A rollout is an operator's order to reboot or update many machines, or to restart a unit on them: see package participant.
+//   - A canary is a machine of the first stage. Later stages wait for its soak, the time for which it must stay healthy.
+//   - An elected service runs under lock-leader@ on one machine at a time. The machines that can run it are its candidates.
+//   - lock-timer@ runs each scheduled job on one machine of several. A reboot should not interrupt such a job.
+//   - A slot is borrowed if 'locksmithctl reboot' uses one that an operator or another program holds for the machine: see manual.go.
+//   - A fallback is a boot into the old kernel or OS, although the reboot was for a new one.
+//   - The circuit breaker stops the reboots of a group after too many failures.
+//   - The reserve is space that a full store keeps for the writes that must not fail, such as the status of a slot's holder.
 //
 // [Agent.Step] shows what happens in each step. The states use packages pipeline and updater, and the other parts of [Agent]
 // each own what they know.

@@ -24,8 +24,8 @@ import (
 
 // aborted is the data of GivingUp, and of the BackingOff that follows.
 type aborted struct {
-	why       reason.List // the machine stays up
-	next      State       // after GivingUp
+	why       reason.List // why the machine stays up
+	next      State       // the state that follows GivingUp
 	retryAt   time.Time   // no other attempt begins earlier
 	byLogind  bool        // the agent has asked logind, which has not taken the machine down
 	isOverdue bool        // the store knows that the machine was not healthy in time
@@ -53,7 +53,9 @@ func (a *Agent) abortRefused(now time.Time, err error) {
 	a.aborted.byLogind = true
 }
 
-// abortBlocked ends the attempt because a blocker objects. A service that needs the machine is no fault of the drain.
+// abortBlocked ends the attempt because a blocker objects. If that happens after the drain, the drain itself may be the cause, so
+// such attempts are counted, and too many end the request. An objection of an elected service that needs the machine is not
+// counted.
 func (a *Agent) abortBlocked(now time.Time, why reason.List) {
 	isDrained := a.State().isOneOf(Updating, Rebooting)
 	if isDrained {
@@ -96,7 +98,8 @@ func (a *Agent) unlessFull(err error) error {
 	return nil
 }
 
-// undrain runs the programs after a reboot if the machine is drained. Only then may it get a service again.
+// undrain runs the programs after a reboot if the machine is drained. Only after them does it become a candidate for its elected
+// services again.
 func (a *Agent) undrain(ctx context.Context) error {
 	if a.journal.IsDrained() {
 		if err := a.runHooks(ctx, "after", nil); err != nil {
@@ -121,7 +124,8 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	}
 	a.journal.ForgetReboot()
 
-	// Put the machine back into service. A failed update needs an operator, and is verified like a return.
+	// Put the machine back into service. If its update has failed, it goes on to Verifying, where it fails and waits for an
+	// operator.
 	clock := setup.ClockFrom(now)
 	if err := a.undoDrain(ctx, now); err != nil {
 		if a.updater.IsUnverified() {
@@ -156,8 +160,8 @@ func (a *Agent) giveUp(ctx context.Context, now time.Time) (time.Duration, error
 	return 0, nil
 }
 
-// undoDrain undrains the machine, and then records that it stays up: the store may be gone, and the hooks must not wait for it.
-// After an update, the checks undrain it.
+// undoDrain undrains the machine, and then records in the slot that it stays up. The hooks come first, because they must not wait
+// for a store that may be unreachable. After an update, the hooks run later, as part of the health checks.
 func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 	var hookErr error
 	if !a.updater.IsUnverified() {
@@ -178,7 +182,8 @@ func (a *Agent) undoDrain(ctx context.Context, now time.Time) error {
 	err := a.unlessFull(a.InStore(ctx, func(ctx context.Context) error {
 		return a.pipeline.Undo(ctx, a.aborted.why.String(), a.journal.Outage.Undone)
 	}))
-	if err = a.unlessRestored(ctx, err, now); errors.Is(err, slots.ErrNotHeld) { // an operator has decided that the machine does not count
+	// If the slot is gone, an operator has released it, and so has decided that the machine does not count as down.
+	if err = a.unlessRestored(ctx, err, now); errors.Is(err, slots.ErrNotHeld) {
 		a.pipeline.Reset()
 		return hookErr
 	}
@@ -240,7 +245,8 @@ func (a *Agent) tryAgain(ctx context.Context, now time.Time) (reason.List, error
 	return nil, err
 }
 
-// holdAgain goes on with the slot that the machine has kept. If that was released, it needs one within the limits.
+// holdAgain continues with the slot that the machine has kept. If that was released, it takes a new one, provided the limits allow
+// that.
 func (a *Agent) holdAgain(ctx context.Context, now time.Time) error {
 	if a.slot() != nil {
 		return a.withChecks(now).Reuse(ctx, now)
@@ -286,7 +292,7 @@ func (a *Agent) releaseUnused(ctx context.Context, now time.Time) error {
 			return err
 		}
 	}
-	if !a.pipeline.IsUndone() { // for the history
+	if !a.pipeline.IsUndone() { // so that the history shows why the machine has stayed up
 		if err := a.unlessFull(a.record(ctx, slots.Held, a.aborted.why.String())); err != nil {
 			return err
 		}

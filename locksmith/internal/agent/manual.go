@@ -16,15 +16,16 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// 'locksmithctl reboot' takes a slot, and calls the agent. The agent then makes one attempt from Holding on, with the usual
-// steps. The call replaces the triggers and the rollouts for that attempt, and its end is one of the brakes.
+// 'locksmithctl reboot' takes a slot, and sends the agent a [manual.Call] through the control socket. The agent then makes one
+// attempt from Holding on, with the usual steps. For that attempt, the call replaces the requests of the triggers and the rollouts.
+// If the command ends early, the brakes stop the attempt.
 
 // manualReboot is the data of an attempt that a command has asked for.
 type manualReboot struct {
 	*manual.Call
 
-	deadline time.Time // for asking logind
-	wanted   string    // by the triggers and the rollouts, before the call
+	deadline time.Time // the attempt is given up if it has not asked logind by then
+	wanted   string    // why the triggers and the rollouts wanted a reboot before the call
 
 	// isBorrowed says that the slot is not the agent's, as after 'locksmithctl lock'. If the machine stays up, its holder
 	// gets it back.
@@ -51,7 +52,7 @@ func (a *Agent) answerCall(ctx context.Context, call *manual.Call, now time.Time
 	switch {
 	case a.state == GivingUp && mayTryAgain:
 		// The machine has kept its slot. Often only a boot starts what the drain has stopped.
-	case a.state == Rechecking, a.state == GivingUp, a.isManual(): // these usually end soon
+	case a.state == Rechecking, a.state == GivingUp, a.isManual(): // these states usually end soon, so the call stays pending
 		return false, nil
 	case a.state == Verifying, a.state == Failed:
 		call.End(manual.Declined, note("locksmithd has not found this machine healthy yet"))
@@ -128,16 +129,16 @@ func (a *Agent) beginManual(call *manual.Call, slot *slots.Slot, now time.Time) 
 	a.Log.Info("a command asks for the reboot", "reason", call.Reason)
 	a.requests.SetManual(call.Reason, now)
 	a.participant.ForgetRequests()
-	a.terms, a.hasTerms = admission.Terms{}, false // other rules apply
+	a.terms, a.hasTerms = admission.Terms{}, false // a command obeys other rules, so read the terms again
 	a.foreign = ""
 	a.expireComparison()
-	a.journal.Cancelled = journal.Cancellation{} // the operator has asked since
+	a.journal.Cancelled = journal.Cancellation{} // the command overrides an earlier shutdown -c
 
 	if a.state == BackingOff {
 		a.transition(Idle, now)
 	}
 	if a.state.isWithoutSlot() {
-		a.journal.SetOutage(journal.Outage{}) // of a slot that somebody has released
+		a.journal.SetOutage(journal.Outage{}) // forget the outage of an earlier slot that somebody has released
 		a.pipeline.Hold(slot)
 	}
 	if a.state != Holding {
@@ -156,7 +157,8 @@ func (a *Agent) useManualRules(p *pipeline.Pipeline) {
 
 	blocks := p.Admission.Blocks
 	p.Admission.Blocks = func(ctx context.Context, asked []rules.Rule) reason.List {
-		// The blocker cannot tell the operator from other users. WarnUsers, which follows, can.
+		// Ignore the blocker for logged-in users, because it would count the operator too. WarnUsers runs later, and leaves the
+		// operator out.
 		return slices.DeleteFunc(slices.Clone(blocks(ctx, asked)), func(r reason.Reason) bool { return r.Code == reason.Users })
 	}
 }
@@ -193,7 +195,8 @@ func (a *Agent) reportToCommand() {
 	}
 }
 
-// giveUpManual is giveUp that then ends the call. So the command ends after the undrain, and does not wait for the health checks.
+// giveUpManual runs one step of giveUp, and then ends the call. So the command returns after the undrain, and does not wait for the
+// health checks.
 func (a *Agent) giveUpManual(ctx context.Context, now time.Time) (time.Duration, error) {
 	m := a.attempt.manual
 	why := slices.Clone(a.aborted.why)

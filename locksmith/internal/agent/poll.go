@@ -28,7 +28,8 @@ const (
 
 // view is what a poll has found. After a failed poll it is the zero value, and the parts fall back on their own reads.
 //
-// It has stamps instead of the values of keys, because a schedule or a list of rollouts can be large and seldom changes.
+// It has stamps instead of the values of keys, because a schedule or a list of rollouts can be large and seldom changes. A stamp is
+// a small value that differs whenever its keys have changed.
 type view struct {
 	slot     continuity.Stamp // of the machine's slot in its group
 	terms    continuity.Stamp // of the group's policy and schedule
@@ -40,7 +41,7 @@ type view struct {
 type poller struct {
 	polledAt, fullAt time.Time
 	interval         time.Duration // from polledAt to the next poll
-	isRestricted     bool          // the user may read only the keys of slots, and no rollouts
+	isRestricted     bool          // the agent's user in the store may read only the keys of slots, and no rollouts
 
 	last        view
 	terms       *slots.Terms   // as of last.terms; nil: unknown
@@ -87,7 +88,8 @@ func (a *Agent) poll(ctx context.Context, now time.Time) {
 		a.expireComparison()
 	}
 
-	// Whether a rollout binds the machine also depends on the progress of other machines, which no stamp covers.
+	// A rollout binds a machine if it holds back the reboots that the machine's own triggers ask for. That also depends on the
+	// progress of other machines, which no stamp covers.
 	mayBeFreed := isFull && a.terms.IsBound()
 	if mayBeFreed || seen.rollouts != p.last.rollouts {
 		a.hasTerms = false
@@ -122,7 +124,7 @@ func (a *Agent) readView(ctx context.Context, withStatus bool) (view, error) {
 		keys.Status = nil
 	}
 
-	// A new epoch shows a restore, which can bring back old slots and ends all rollouts.
+	// The epoch is the store's ID for its history. A new one shows a restore, which can bring back old slots and ends all rollouts.
 	var rollouts []clientv3.Op
 	if a.Rollouts != nil && !a.poller.isRestricted {
 		epoch := clientv3.OpGet(recipes.EpochKey)
@@ -154,7 +156,8 @@ func (a *Agent) mayDeferNews() bool {
 	return onlyWaits && a.Settings.Poll <= quickPoll
 }
 
-// watchSchedule lets a machine go in the step after an operator has ended its hold, or opened the window of its group.
+// watchSchedule watches the group's schedule while that keeps the machine waiting. So the machine goes on in the next step when an
+// operator ends its hold or opens the window, and need not wait for a poll.
 func (a *Agent) watchSchedule(ctx context.Context, now time.Time) {
 	p := &a.poller
 	if p.schedule == nil {

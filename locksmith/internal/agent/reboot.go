@@ -25,7 +25,7 @@ type attempt struct {
 	manual *manualReboot // nil: no command has asked for the attempt
 }
 
-// begin begins an attempt to reboot, or continues one after a restart of the agent.
+// begin begins an attempt to reboot in the state at. That is Holding, unless the agent continues the attempt of an earlier agent.
 func (a *Agent) begin(at State, now time.Time, why ...reason.Reason) {
 	a.attempt = attempt{}
 	a.aborted = aborted{}
@@ -42,7 +42,8 @@ func (a *Agent) begin(at State, now time.Time, why ...reason.Reason) {
 	a.transition(at, now, why...)
 }
 
-// touch records that the machine may be out of service from now on. Without a slot, nobody counts that.
+// touch records that the machine may be out of service from now on, so that it keeps its slot until it is healthy. Without a slot,
+// it does nothing.
 func (a *Agent) touch() {
 	if a.slot() == nil {
 		return
@@ -53,8 +54,8 @@ func (a *Agent) touch() {
 	a.pipeline.Touch()
 }
 
-// ready reports whether the machine may continue towards its reboot. If not, it either
-// waits for idle, because logged-in users have time left, or gives up.
+// ready reports whether the machine may continue towards its reboot. If not, it has either given up the attempt, or must sleep for
+// the duration idle because logged-in users have time left.
 func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time.Duration, err error) {
 	if a.slot() != nil && a.slot().Record.Group != a.Group.Name() {
 		a.abort(now, Idle, reason.New(reason.Moved, "the machine is in group "+a.Group.Name()+" now"))
@@ -69,6 +70,7 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	clock := setup.ClockFrom(now)
 	a.notice.SetPlaceholder(ctx)
 	next, why, err := a.check(ctx, now)
+	// check returns Queued if nothing forbids the reboot.
 	if err == nil && next == Queued {
 		if failure := a.updater.WhyNoReboot(); len(failure) > 0 {
 			a.abort(now, Idle, failure...)
@@ -89,7 +91,7 @@ func (a *Agent) ready(ctx context.Context, now time.Time) (ready bool, idle time
 	switch {
 	case err != nil:
 		return false, 0, err
-	case len(why) == 0 && isLocked: // the caller of lock may have drained the machine
+	case len(why) == 0 && isLocked: // the operator who ran 'locksmithctl lock' may have drained the machine, so the limits are not checked
 		return true, 0, nil
 	case len(why) == 0: // another machine may have gone down since the grant
 		err := a.withChecks(clock()).CheckRoom(ctx)
@@ -128,7 +130,8 @@ func (a *Agent) hold(ctx context.Context, now time.Time) (time.Duration, error) 
 	if ready, idle, err := a.ready(ctx, now); !ready {
 		return idle, err
 	}
-	if a.hasBorrowedSlot() { // after a crash, no agent would end the phase Draining of such a slot
+	// A borrowed slot stays in the phase Held, because after a crash no agent would end its phase Draining.
+	if a.hasBorrowedSlot() {
 		return 0, a.advance(ctx, now, Draining, slots.Held)
 	}
 	return 0, a.advance(ctx, now, Draining, slots.Draining)
@@ -162,8 +165,8 @@ func (a *Agent) drain(ctx context.Context, now time.Time) error {
 	return a.updateOrReboot(ctx, clock())
 }
 
-// recordAndHandOver records the running daemons, and hands over the elected services. It records first, because the handover
-// can make clients crash. If a service refuses, the attempt has ended.
+// recordAndHandOver lists the running daemons, hands over the elected services, and then saves the lists. The daemons are listed
+// first, because the handover can make their clients crash. If a service refuses, the attempt has ended.
 func (a *Agent) recordAndHandOver(ctx context.Context, clock func() time.Time) (isHandedOver bool, _ error) {
 	began := clock()
 	forUpdate, err := a.updater.RecordDaemons(ctx, began)
@@ -194,8 +197,9 @@ func (a *Agent) updateOrReboot(ctx context.Context, now time.Time) error {
 	return a.beginRebooting(ctx, setup.ClockFrom(now))
 }
 
-// beginRebooting leaves a drained machine only its last checks. The brakes come before the history says that it reboots.
-// Without the phase in the slot, a reboot could look like a restart of the agent.
+// beginRebooting moves a drained machine to Rebooting, where only its last checks remain. It checks the brakes first, so that the
+// history does not show a reboot that was stopped. The slot must get the phase Rebooting, or the next agent could mistake the
+// reboot for a restart of the agent.
 func (a *Agent) beginRebooting(ctx context.Context, clock func() time.Time) error {
 	if stopped, err := a.applyBrakes(ctx, clock); stopped {
 		return err
@@ -227,14 +231,14 @@ func (a *Agent) obeyHandover(ctx context.Context, clock func() time.Time, verdic
 	return true
 }
 
-// runBefore runs the programs before a reboot, until one fails or a brake stops them. A program that runs is not
-// killed: what it has started elsewhere could go on, and drain the machine again after the undrain.
+// runBefore runs the programs before a reboot, until one fails or a brake stops them. It returns nil if all have run. A brake does
+// not kill a running program: what that has started elsewhere could go on, and drain the machine again after the undrain.
 func (a *Agent) runBefore(ctx context.Context, clock func() time.Time) (s *stop) {
 	err := a.runHooks(ctx, "before", func() (err error) {
 		if s, err = a.brakes(ctx, clock); s != nil {
 			return s.why[0]
 		}
-		a.Warn("cannot check whether the drain must stop", err) // the reboot waits for an answer
+		a.Warn("cannot check whether the drain must stop", err) // the drain goes on, but the reboot will need an answer
 		a.touch()
 		return nil
 	})
@@ -309,7 +313,7 @@ func (a *Agent) goDown(ctx context.Context, now time.Time) (time.Duration, error
 		return askedPoll, nil
 	case down, a.state == Asked && now.Sub(a.since) < uncertainTimeout:
 		return askedPoll, nil
-	case a.state == Gone: // logind does not know of the shutdown, so no cancellation would show
+	case a.state == Gone: // logind does not know of the shutdown, so the agent could not see a cancellation, and ends
 		a.over = true
 	case a.state == ShuttingDown:
 		a.abortRefused(now, bus.ErrCancelled)

@@ -13,28 +13,30 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// A reload is no restart: the agent keeps its state, and so its slot, its position in the queue and the requests that
-// it has handled. Most settings apply to the next step. Group and Self say where the machine is in the store, so they
-// wait until it has no slot there.
+// This file applies changed settings to a running agent. The agent keeps its state, and so its slot, its position in the queue and
+// the requests that it has handled. Most settings apply to the next step. Group and Self say where the machine is in the store, so
+// a change of these waits until the machine has no slot there.
 
 var errMoved = reason.New(reason.Moved, "the store, the group, the id or the strategy of the machine has changed")
 
-// refresh takes over those of the newest settings that apply in every state, and returns all. It returns nil if there
-// are none, or if the agent has asked for the reboot: the settings of that request say how to watch it.
+// refresh applies those of the newest settings that may change in any state, and returns the whole new configuration. It returns
+// nil if the agent has no source of settings. It also does once the agent has asked for the reboot, because the shutdown must be
+// watched with the settings that requested it.
 func (a *Agent) refresh() *Config {
 	if a.Latest == nil || a.state.isGoingDown() {
 		return nil
 	}
 	next := a.Latest(a.Group)
-	if next.Settings != a.Settings { // they may allow other rollouts
+	if next.Settings != a.Settings { // the new settings may allow other rollouts
 		a.participant.Expire()
 	}
-	if next.Settings.Machine.StoreMember != a.Settings.Machine.StoreMember { // operators' locks take the member from the status
+	// 'locksmithctl lock' learns from the status which member of the store runs on this machine, so look that up again.
+	if next.Settings.Machine.StoreMember != a.Settings.Machine.StoreMember {
 		a.presence.DoubtMember()
 	}
 	a.Settings, a.Machine, a.Schedule, a.Notes, a.OthersReboot = next.Settings, next.Machine, next.Schedule, next.Notes, next.OthersReboot
 	a.DroppedSettings = next.DroppedSettings
-	if next.Group == a.Group { // otherwise they use another client
+	if next.Group == a.Group { // with another group, the new Units use another client: see useStoreOf
 		a.participant.Units = next.Units
 	}
 	a.Metrics.schedule.Store(next.Schedule)
@@ -59,7 +61,7 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 		a.participant.AllowRestarts()
 		return false
 	}
-	if !a.participant.StopRestart() { // it has its own slot
+	if !a.participant.StopRestart() { // the restart of a unit has a slot of its own, so wait until it has ended
 		return false
 	}
 
@@ -72,13 +74,15 @@ func (a *Agent) reload(ctx context.Context, now time.Time) (moved bool) {
 
 	// Any other machine stays where it is, unless the new settings lead to the same slot.
 	if !isElsewhere {
-		if a.slot() == nil { // a failed canary that was unlocked gets its later stage now: it may never be idle
+		// Without a slot, the new stage, priority and zone apply at once. A failed canary that was unlocked may never become idle,
+		// and an operator must be able to move it to a later stage.
+		if a.slot() == nil {
 			a.Self.Stage, a.Self.Priority, a.Self.Zone = next.Self.Stage, next.Self.Priority, next.Self.Zone
 		}
 		return false
 	}
 	if slot := a.sameSlot(ctx, next); slot != nil {
-		a.presence.Waiter.Detach() // a holder without a status counts as absent
+		a.presence.Waiter.Detach() // keep the old status until its lease ends, or the holder would count as absent
 		a.pipeline.Drop()
 		a.pipeline.Hold(slot)
 		a.useStoreOf(next)

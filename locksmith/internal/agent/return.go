@@ -46,8 +46,8 @@ func (a *Agent) verifyReturn(ctx context.Context, now time.Time, found *slots.Sl
 	return nil
 }
 
-// beginVerifying begins to check the machine's health. After a boot the deadline counts from
-// there, if its time is known, and otherwise from now. After an update without a boot, it counts from the end of that.
+// beginVerifying begins to check the machine's health. The deadline for the checks counts from the boot, if its time is known, and
+// otherwise from now. After an update without a boot, it counts from the end of the update.
 func (a *Agent) beginVerifying(ctx context.Context, next State, now time.Time, why string) {
 	var uptime time.Duration
 	if a.state == Starting {
@@ -87,7 +87,7 @@ func (a *Agent) verify(ctx context.Context, now time.Time) (time.Duration, error
 		a.Warn("cannot take a slot for this unhealthy machine", a.takeLackingSlot(ctx, now))
 	}
 	err := a.record(ctx, slots.Verifying, "")
-	if errors.Is(err, slots.ErrPhase) { // the store had no space for Back
+	if errors.Is(err, slots.ErrPhase) { // the phase Back must come first, and the store was too full to record it
 		err = a.record(ctx, slots.Back, "")
 	}
 	if err = a.unlessRestored(ctx, a.unlessFull(err), now); errors.Is(err, slots.ErrNotHeld) {
@@ -135,14 +135,15 @@ func (a *Agent) awaitHealth(ctx context.Context, now time.Time, repairWaits reas
 			return idle, err
 		}
 		return 0, a.release(ctx, now)
-	case failsNow && isUpdateToBlame: // the next step fails with the update
+	case failsNow && isUpdateToBlame: // the next step finds the failed update, and enters Failed
 		a.updater.Fail(result.Failure, now)
 		return 0, nil
 	case failsNow:
 		return 0, a.fail(ctx, now, reason.New(reason.Unhealthy, result.Failure))
 	}
 
-	// A machine under the slot of another program must still count as down when that slot ends.
+	// If another program holds the machine's slot, the journal notes the bad health. So the machine still counts as down when that
+	// slot ends.
 	isUnhealthy := result.Why.Code == reason.Unhealthy
 	if isUnderForeignSlot := a.foreign != "" && a.bootCheck.LacksSlot(); isUnderForeignSlot && isUnhealthy {
 		a.journal.SetUnhealthy(result.Why)
@@ -160,13 +161,13 @@ func (a *Agent) awaitHealth(ctx context.Context, now time.Time, repairWaits reas
 	return a.Settings.Poll, nil
 }
 
-// takeLackingSlot gives an unhealthy machine the slot that it could not take when it booted, as when another program had it.
-// The unlock of that program has accepted no failure.
+// takeLackingSlot gives an unhealthy machine the slot that it could not take when it booted, as when another program had it. When
+// that program releases its slot, this does not mean that an operator has accepted the machine's failure.
 func (a *Agent) takeLackingSlot(ctx context.Context, now time.Time) error {
 	switch {
 	case a.state == Failed:
 		return a.takeFailedSlot(ctx, now, a.why.String())
-	case a.bootCheck.HasLostUnit(): // whatever the policy
+	case a.bootCheck.HasLostUnit(): // a daemon has not come back, which needs a slot whatever the policy says
 		return a.recordDown(ctx, a.recordWithoutSlot("a boot without a slot has lost a unit"), now)
 	case a.why.Has(reason.Unhealthy):
 		return a.noteBootWithoutSlot(ctx, now)
@@ -174,7 +175,7 @@ func (a *Agent) takeLackingSlot(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// verifyWithoutStore undrains a healthy machine while the store does not answer. Only its slot waits for that.
+// verifyWithoutStore undrains a healthy machine while the store does not answer. Only the release of its slot waits for the store.
 func (a *Agent) verifyWithoutStore(ctx context.Context, now time.Time) {
 	a.updater.FailIfRolledBack(ctx, now)
 	if !a.journal.IsDrained() {
@@ -186,7 +187,8 @@ func (a *Agent) verifyWithoutStore(ctx context.Context, now time.Time) {
 	}
 }
 
-// checks returns what a machine must pass to end its slot.
+// checks returns what a machine must pass to end its slot. The pipeline runs Machine until it passes, and then Undrain, which also
+// reports whether Machine must pass once more.
 func (a *Agent) checks(now time.Time) pipeline.Checks {
 	periods := health.Periods{StableFor: a.Settings.Health.StableFor, Deadline: a.Settings.Health.Deadline}
 	undrain := func(ctx context.Context) (bool, error) {
@@ -205,7 +207,8 @@ func (a *Agent) checks(now time.Time) pipeline.Checks {
 		}
 		instances, err := a.runChecks(ctx, now)
 		err = a.bootCheck.Check(ctx, now, err)
-		if err != nil || a.awaitsUndrain() { // it may be a hook that ends the request of the sentinel command
+		// Look for a fallback only after the undrain. A trigger that still asks for a reboot may stop when a hook has run.
+		if err != nil || a.awaitsUndrain() {
 			return instances, err
 		}
 		return instances, a.requests.CheckFallback(ctx)
@@ -275,7 +278,7 @@ func (a *Agent) takeFailedSlot(ctx context.Context, now time.Time, why string) e
 	return a.recordDown(ctx, r, now)
 }
 
-// hasChanged reports whether the checks follow a reboot or an update, and not only an outage of the agent.
+// hasChanged reports whether the checks follow a reboot or an update, and not only a time in which no agent ran.
 func (a *Agent) hasChanged() bool { return a.arrival.hasRebooted || a.updater.IsUnverified() }
 
 // fail enters Failed. The store records the failure in the slot, which the machine takes now if it has none.

@@ -22,6 +22,7 @@ const (
 func (a *Agent) Run(ctx context.Context) {
 	defer a.end()
 	defer func() { a.presence.Waiter.Unwatch() }()
+	// After an outage of the store, a waiting machine renews its status before it reads anything else: see [setup.Setup.Postponed].
 	a.MustReport = func() bool { return a.state.isWithoutSlot() && a.Group != nil && a.Group.IsCutOff() }
 	retry := minBackoff
 	for !a.over && ctx.Err() == nil {
@@ -49,7 +50,7 @@ func (a *Agent) Run(ctx context.Context) {
 		}
 		retry = minBackoff
 
-		// A machine that waits for a slot, or with one for its users, wakes when its group changes.
+		// A machine wakes when its group changes if it waits in the queue, or if it has a slot and waits for logged-in users.
 		var changed <-chan error
 		if awaitsUsers := a.state == Holding && a.slot() != nil; a.state != Queued && !awaitsUsers {
 			a.presence.Waiter.Unwatch()
@@ -103,8 +104,8 @@ func (a *Agent) idleFor(ctx context.Context, d time.Duration, group <-chan error
 // shutdownTimeout limits the last requests of an agent that ends. It leaves time to try another member.
 const shutdownTimeout = 3 * time.Second
 
-// end cleans up in the store: the machine leaves the queue at once. If it goes down or has a slot, its status remains
-// until the lease ends, because a holder without one may lose its slot. The placeholder remains for the next agent.
+// end cleans up in the store when the agent stops. The machine leaves the queue at once. If it goes down or has a slot, its status
+// remains until the lease ends, because a holder without a status may lose its slot. The placeholder remains for the next agent.
 func (a *Agent) end() {
 	a.stopPolls()
 	a.pipeline.Close()

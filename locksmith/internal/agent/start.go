@@ -32,7 +32,7 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 		return err
 	}
 	if a.updater.Phase() == journal.UpdateRuns {
-		a.current().HandOver(checkCtx) // the start may wait for the store
+		a.current().HandOver(checkCtx) // do this first, because the rest of the start may have to wait for the store
 	}
 	if a.Group != nil {
 		return a.startInGroup(checkCtx, now)
@@ -43,6 +43,7 @@ func (a *Agent) start(ctx context.Context, now time.Time) (err error) {
 		a.resumeUpdate(now, nil)
 		return nil
 	}
+	// Without a state directory, nothing tells whether the machine was drained, so assume that it was.
 	if a.StateDir == "" && !a.journal.IsDrained() {
 		a.journal.SetDrained(journal.UnknownBoot)
 	}
@@ -70,7 +71,8 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 		if err := a.bootCheck.RecoverFromRestore(ctx); err != nil {
 			return err
 		}
-		if a.bootCheck.IsUnchecked() { // whatever the policy, and also under the slot of another program
+		// The daemons of the last boot must be checked whatever the policy says, and even if another program has the slot.
+		if a.bootCheck.IsUnchecked() {
 			a.noteReboot()
 		}
 	}
@@ -112,9 +114,9 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 
 const bootedAlone = "the machine has booted without the agent"
 
-// noteBootWithoutSlot has a crash or a reboot by hand verified like any other boot, where others rely on that. With a soak time,
-// later stages must not follow a broken canary. Where missing machines count as down, so does this one until it is healthy:
-// it takes a slot.
+// noteBootWithoutSlot deals with a boot after a crash or a reboot by hand. It has the machine verified if others rely on its
+// health. That is so if the policy has a soak time, because later stages must not follow a broken canary. It is also so if the
+// policy counts missing machines as down: then this machine takes a slot until it is healthy.
 func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) error {
 	isNewBoot := a.journal.IsFirst || a.bootCheck.IsUnchecked() // the first agent of a boot may have ended without the store's answer
 	if !isNewBoot || a.journal.BootBefore(a.BootID) == "" {
@@ -141,7 +143,7 @@ func (a *Agent) noteReboot() {
 	}
 }
 
-// recordWithoutSlot returns the record of a slot that the machine takes because it is down already.
+// recordWithoutSlot returns the record with which a machine that has no slot takes one, because it is down already.
 func (a *Agent) recordWithoutSlot(reason string) slots.Record {
 	r := slots.Record{Request: a.Self}
 	r.Member, r.BootID, r.TakenBy, r.Reason = a.presence.Member, a.BootID, slots.TakenByAgent, reason
@@ -171,7 +173,7 @@ func (a *Agent) resume(now time.Time, slot *slots.Slot, lostState bool, why stri
 	a.pipeline.Hold(slot)
 	a.requests.Wanted, a.requests.Since = r.Reason, r.Since
 	a.journal.SaveClaim(r.Claim)
-	if r.StayedUp {
+	if r.StayedUp { // the last agent had given up, and was undoing the drain
 		a.touch()
 		a.abort(now, BackingOff, cmp.Or(a.journal.Outage.Why, note(r.Note)))
 		return

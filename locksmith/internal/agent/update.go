@@ -15,7 +15,8 @@ import (
 
 const recheckPoll = 500 * time.Millisecond // short, because other machines wait for the slot
 
-// awaitRecheck is the step of Rechecking. Holding acts on the result, and checks all rules again.
+// awaitRecheck is the step of Rechecking, in which the package manager checks the prepared update once more before the drain.
+// Holding then acts on the result, and checks all rules again.
 func (a *Agent) awaitRecheck(now time.Time) (idle time.Duration) {
 	if a.updater.IsRechecking() {
 		a.waits(a.updater.WhyUnprepared(now)...)
@@ -30,7 +31,7 @@ func (a *Agent) awaitRecheck(now time.Time) (idle time.Duration) {
 func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
 	defer a.revokeClearance(now)
 	clock := setup.ClockFrom(now)
-	unit := a.Settings.Rollouts.Update // the brakes may load settings that were not checked
+	unit := a.Settings.Rollouts.Update // read it first: the brakes may load newer settings, which the last check has not seen
 	if confirmed, err := a.confirmClearance(ctx, clock); !confirmed {
 		return err
 	}
@@ -38,7 +39,7 @@ func (a *Agent) startUpdate(ctx context.Context, now time.Time) error {
 		return a.beginRebooting(ctx, clock)
 	}
 	now = clock()
-	if why := a.updater.WhyUnprepared(now); len(why) > 0 { // the brakes have found a retry
+	if why := a.updater.WhyUnprepared(now); len(why) > 0 { // the brakes have read of an operator's retry, which needs a new preparation
 		a.abort(now, Idle, why...)
 		return nil
 	}
@@ -68,7 +69,8 @@ func (a *Agent) followUpdate(ctx context.Context, now time.Time) (time.Duration,
 	}
 }
 
-// awaitUpdate checks no brake, and has no timeout: a package manager must not be interrupted. The machine stays drained meanwhile.
+// awaitUpdate waits for the unit of the update to end. It checks no brake and has no timeout, because a package manager must not be
+// interrupted. The machine stays drained meanwhile.
 func (a *Agent) awaitUpdate(ctx context.Context, now time.Time) (time.Duration, error) {
 	a.waits(reason.Reason{Code: reason.Updating, Subject: a.journal.Update.Unit})
 	a.current().HandOver(ctx) // the update may restart the agent or a candidate
@@ -102,7 +104,9 @@ func (a *Agent) rebootOrVerify(ctx context.Context, now time.Time) error {
 		a.updater.Fail("cannot find out whether it needs a reboot: "+err.Error(), now)
 		return nil
 	}
-	if a.requests.IsOwn && a.participant.RequestRebootAfterUpdate() { // the next step has the rollout among the requests
+	// If the machine's own triggers ask for a reboot, the rollout takes it over. The next step finds the rollout among the
+	// requests.
+	if a.requests.IsOwn && a.participant.RequestRebootAfterUpdate() {
 		return nil
 	}
 	needsReboot := a.requests.Wanted != "" && !a.requests.IsSpent()
@@ -135,7 +139,8 @@ func (a *Agent) verifyUpdate(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// takeOverServices is the last step of a healthy machine before it releases its slot. A canary takes over its elected services in it.
+// takeOverServices is the last step of a healthy machine before it releases its slot. An updated canary moves its elected services
+// to itself here, so that its soak runs their new version.
 func (a *Agent) takeOverServices(ctx context.Context, now time.Time) (isDone bool, idle time.Duration, err error) {
 	clock := setup.ClockFrom(now)
 	hasMoved, why, err := a.updater.TakeOver(ctx)

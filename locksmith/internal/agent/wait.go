@@ -20,7 +20,7 @@ import (
 
 // wait is the step of Idle, Closed, Blocked and Queued.
 func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) {
-	if err := a.Postponed(); err != nil && a.state == Queued { // its place has ended with its status
+	if err := a.Postponed(); err != nil && a.state == Queued { // its status in the store has expired, and with it its place in the queue
 		a.presence.Waiter.Unwatch()
 		return 0, err
 	}
@@ -57,10 +57,9 @@ func (a *Agent) wait(ctx context.Context, now time.Time) (time.Duration, error) 
 	return a.Settings.Poll, nil
 }
 
-// check asks the triggers, and has their request admitted. It returns the
-// state in which a machine without a slot waits now, and why: Idle, Closed or Blocked, or
-// Queued if nothing forbids the reboot. The same check runs before the
-// queue, with the slot, and right before the reboot.
+// check asks the triggers whether the machine needs a reboot, and the rules whether it may have one. It returns the state in which
+// a machine without a slot waits now, and why: Idle, Closed or Blocked, or Queued if nothing forbids the reboot. The same check
+// runs before the queue, with the slot, and right before the reboot.
 func (a *Agent) check(ctx context.Context, now time.Time) (next State, why reason.List, err error) {
 	checkCtx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
 	defer cancel()
@@ -111,8 +110,8 @@ func stateFor(why reason.List) State {
 	return Queued
 }
 
-// awaitJobs returns the jobs of lock-timer@ for which the machine waits without a slot. It gives the slot back for a job that has
-// begun during the grant. From then on, lock-timer@ postpones jobs.
+// awaitJobs returns the running jobs of lock-timer@ that the machine must wait for. It waits without a slot, so if a job has begun
+// while the slot was being granted, the reason makes it give the slot back. After the grant, lock-timer@ begins no jobs here.
 func (a *Agent) awaitJobs(now time.Time) reason.List {
 	isJustGranted := a.state == Holding && !a.pipeline.IsTouched()
 	if !a.state.isWithoutSlot() && !isJustGranted {
@@ -126,16 +125,16 @@ func (a *Agent) awaitJobs(now time.Time) reason.List {
 
 // admit returns what the rules have against the request now.
 func (a *Agent) admit(ctx context.Context, now time.Time) reason.List {
-	if a.state == Idle { // later stages must not pass while slow blockers are asked
+	if a.state == Idle { // publish the request first, so that later stages do not pass while slow blockers run
 		a.announceWish(ctx, now)
 	}
 	p := a.current()
 	a.participant.Stagger(&p.Admission, now)
-	if a.state == Queued && a.isAsleep { // it asks when it wakes, before it takes a slot
+	if a.state == Queued && a.isAsleep { // the quorum is checked when the machine wakes, before it takes a slot
 		p.Admission.Quorum = nil
 	}
 
-	// A request begins with fresh terms. While it waits, the polls keep them current, and with the slot, the brakes follow.
+	// Read the terms for a new request. While the request waits, the polls keep them current, and with the slot, the brakes do.
 	isUnderWay := a.State().isOneOf(Closed, Blocked, Queued, Holding, Draining, Updating, Rebooting)
 	isCurrent := a.hasTerms && !a.terms.HasLapsed(now)
 	if !isUnderWay || !isCurrent {
@@ -181,11 +180,11 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	want.InARow = a.journal.RebootsInARow()
 	err := a.InStore(ctx, func(ctx context.Context) error { return a.pipeline.TakeInTurn(ctx, &a.presence.Waiter, want, now) })
 	switch refused, isRefused := errors.AsType[*slots.RefusedError](err); {
-	case errors.Is(err, slots.ErrNotQueued): // somebody has deleted the key
+	case errors.Is(err, slots.ErrNotQueued): // somebody has deleted the machine's entry in the queue
 		return 0, nil
 	case isRefused:
 		a.waits(a.presence.Waiter.Why(refused.Reason()))
-		if refused.Kind == slots.RefusedClosed || refused.Kind == slots.RefusedOnHold { // the machine would not have queued
+		if refused.Kind == slots.RefusedClosed || refused.Kind == slots.RefusedOnHold { // its copy of the terms is out of date
 			a.hasTerms = false
 		}
 		return a.Settings.Poll, nil
@@ -197,13 +196,14 @@ func (a *Agent) acquire(ctx context.Context, now time.Time) (time.Duration, erro
 	if slot.Warning != "" {
 		a.Log.Warn(slot.Warning)
 	}
-	a.journal.SetOutage(journal.Outage{}) // of a slot that somebody has released
+	a.journal.SetOutage(journal.Outage{}) // forget the outage of an earlier slot that somebody has released
 	a.journal.RememberClaim(slot.Record.Claim)
 	a.begin(Holding, now)
 	return 0, nil
 }
 
-// isOnCall reports whether the machine is so far back in a long queue that it waits for a call of the monitor.
+// isOnCall reports whether the machine is so far back in a long queue that it stops asking, and waits until the group's monitor
+// calls it.
 func (a *Agent) isOnCall() bool { return a.state == Queued && a.presence.Waiter.IsOnCall() }
 
 // snooze reports whether a machine in the queue need not ask for a slot. After an error it asks, and reports that error.

@@ -40,10 +40,10 @@ const callTimeout = time.Minute // of the calls to systemd in one step
 type Daemons struct {
 	*setup.Setup
 	Journal *journal.Journal
-	Slot    func() *slots.Slot // that the machine has now, or nil
+	Slot    func() *slots.Slot // returns the slot that the machine has now, or nil
 
 	checkedAt                   time.Time // when Check last ran
-	hasLostUnit                 bool      // it found a unit down then
+	hasLostUnit                 bool      // that Check found a unit down
 	inServiceSince, refreshedAt time.Time // see Refresh; zero after End
 }
 
@@ -144,7 +144,8 @@ func (d *Daemons) IsUnchecked() bool {
 	case list.BootID != d.Journal.BootBefore(d.BootID): // a boot in between has checked it
 		return false
 	}
-	return d.Journal.IsFirst || d.Slot() != nil // its slot may have ended while the machine was down, as by release-after
+	// The list's slot may have ended while the machine was down, as by the policy's release-after. Nobody has seen the result then.
+	return d.Journal.IsFirst || d.Slot() != nil
 }
 
 // RecoverFromRestore finds out why the slot of the list is gone at the start of the agent. If the store has never heard of it, then
@@ -261,7 +262,7 @@ func (d *Daemons) hasList() bool {
 // only that one knows what the packages have changed, and what a retry has accepted.
 func (d *Daemons) isUpdating() bool { return d.Journal.Update.Phase() != journal.NoUpdate }
 
-// fence returns that of the present slot, or 0.
+// fence returns the fence of the present slot, or 0.
 func (d *Daemons) fence() int64 {
 	if slot := d.Slot(); slot != nil {
 		return slot.Fence()

@@ -20,11 +20,12 @@ const (
 )
 
 // recentTime is how long a daemon stays on the list after it was last seen working. People stop a daemon for maintenance, and
-// reboot afterwards, so it must outlast one refresh.
+// reboot afterwards, so its entry must outlast one refresh.
 const recentTime = 2 * maxRefresh
 
-// Refresh is the step of a machine that is in service or was unlocked. It drops the list of the last slot, and records what runs now.
-// Later it replaces that list only if isSteady: an unhealthy machine, or one under maintenance, may lack daemons.
+// Refresh is called in each step of a machine that is in service, or whose slot an operator has released. It drops the list of the
+// last slot, and records what runs now. Later it replaces that list only if isSteady, because a machine that is unhealthy or under
+// maintenance may lack daemons.
 func (d *Daemons) Refresh(ctx context.Context, now time.Time, isSteady bool) {
 	if list := &d.Journal.RebootList; list.Exists() && !list.InService {
 		d.End()

@@ -21,16 +21,17 @@ type Watch struct {
 	*setup.Setup
 	Journal *journal.Journal
 
-	Soak time.Duration // of the group, as last read; 0: none
+	Soak time.Duration // how long a canary must stay healthy before later stages follow, as last read; 0: no soak
 
-	isAlwaysOn bool // by the policy, as last read
+	isAlwaysOn bool // the policy needs the checks at all times, and not only during a trial
 	hasPolicy  bool // the last poll has confirmed the policy
 	checkedAt  time.Time
-	recovery   health.Tracker
-	failures   health.Failures
+	recovery   health.Tracker  // how long an unhealthy machine has passed its checks again
+	failures   health.Failures // the recent results, for Verdict
 }
 
-// SetTerms takes the terms of the group from a poll. With nil the poll has failed, and the last policy stays in use.
+// SetTerms takes the group's terms, which include its policy, from the agent's poll of the store. With nil the poll has failed, and
+// the last policy stays in use.
 func (w *Watch) SetTerms(terms *slots.Terms) {
 	w.hasPolicy = terms != nil
 	if terms == nil {
@@ -85,7 +86,7 @@ func (w *Watch) Count(now time.Time, failed error) {
 	w.failures.Observe(now, failed, w.Settings.Health.StableFor, w.Settings.Poll+setup.CheckTimeout)
 }
 
-// Verdict returns what the checks have shown for health.stable_for.
+// Verdict returns whether the machine serves, by the results of the checks over the time health.stable_for.
 func (w *Watch) Verdict() health.Verdict { return w.failures.Verdict() }
 
 // Record notes one result of the checks in the journal, if other machines rely on them. One failure makes the machine

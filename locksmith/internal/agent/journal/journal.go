@@ -47,13 +47,13 @@ type Journal struct {
 	State
 
 	IsFirst bool   // no earlier agent has run in this boot
-	Claim   string // of the last slot that the agent requested, see slots.Request; "": none
+	Claim   string // the claim of the last slot that the agent requested, see slots.Request; "": none
 
 	RebootList RebootList // change it with [Journal.SetRebootList]
 
 	isLoaded   bool         // State was read from the disk
 	isCounted  bool         // the coming reboot is counted in RebootsFile
-	daemons    daemons.List // that must run after the last update
+	daemons    daemons.List // the daemons that must run after the last update
 	hasDaemons bool         // that list is on the disk too
 }
 
@@ -73,7 +73,7 @@ type State struct {
 
 	JobWait handover.JobWait `json:"job_wait,omitzero"` // how long the current request has waited for running jobs
 
-	Answer Answer `json:"answer,omitzero"` // of the sentinel command
+	Answer Answer `json:"answer,omitzero"` // what the sentinel command, a trigger, has last said
 
 	Need    Need      `json:"need,omitzero"`    // since when the triggers ask for a reboot
 	Update  Update    `json:"update,omitzero"`  // from its start until the machine has passed its checks

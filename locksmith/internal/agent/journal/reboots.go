@@ -45,8 +45,8 @@ func (j *Journal) LastReboot() (last LastReboot, wentDown time.Time) {
 	return last, wentDown
 }
 
-// RemoveLastReboot removes the file that LastReboot reads. So an agent that is restarted by hand may
-// reboot for the same request again.
+// RemoveLastReboot removes the file that LastReboot reads. Only the first agent after the reboot then knows its reason, so an agent
+// that is restarted by hand may reboot for the same request again.
 func (j *Journal) RemoveLastReboot() {
 	j.remove(lastRebootFile, "cannot delete the reason of the last reboot")
 }
@@ -58,7 +58,7 @@ func (j *Journal) RebootsInARow() (n int) {
 	return n
 }
 
-// SetRebootsInARow saves that number.
+// SetRebootsInARow saves the number of reboots in a row.
 func (j *Journal) SetRebootsInARow(n int) {
 	j.Warn("cannot save the number of reboots in a row", writeJSON(j.StateDir, RebootsFile, max(0, n)))
 }

@@ -13,7 +13,7 @@ import (
 // This file keeps the progress of a package update, and the lists of packages and services that belong to it. An update can restart the
 // agent or need a reboot, so one agent often begins it and another finishes it. Package updater makes the changes.
 
-// PackageList is a file in the state directory with a version of a package, or a service, on each line.
+// PackageList names a file in the state directory. Each line has the version of a package or, in most lists, the name of a service.
 type PackageList string
 
 // The lists.
@@ -39,7 +39,8 @@ type Update struct {
 	Cause     string `json:"cause,omitempty"`      // of the unit's failure, in the words of the package manager
 	Installed string `json:"installed,omitempty"`  // names some of its packages
 
-	// UndrainsFirst says that the drain makes the health checks fail. Without a boot, only the hooks after it let them pass.
+	// UndrainsFirst says that the drain makes the health checks fail. Unless the machine reboots, the hooks that undrain it must
+	// therefore run before the checks.
 	UndrainsFirst bool `json:"undrains_first,omitempty"`
 	// NeedsRepair says that an update has failed since the machine was last in service. The next update is then a repair.
 	NeedsRepair bool `json:"needs_repair,omitempty"`

@@ -8,7 +8,8 @@ import (
 )
 
 // This file keeps what the triggers have asked for: since when they ask, which kernel or OS version the reboot is for, and what the
-// sentinel command has answered. After the reboot, the agent compares that with what it finds.
+// sentinel command has answered. That command is a configured program that says whether the machine needs a reboot. After the
+// reboot, the agent compares all this with what it finds.
 
 // Upgrade is the target of a requested reboot. It applies to a manual reboot too. If a new kernel or operating system does not
 // start, the boot loader may fall back to the old one. Then the machine is healthy, but the update is bad.
@@ -51,7 +52,7 @@ func (j *Journal) SetNeed(n Need) { set(j, &j.Need, n) }
 type Answer struct {
 	Why     string `json:"why"`
 	BootID  string `json:"boot_id"`         // in which the command began to give it
-	IsSpent bool   `json:"spent,omitempty"` // it is known to outlast a reboot, and that is no failure
+	IsSpent bool   `json:"spent,omitempty"` // a reboot is known not to end this answer, and that is no failure
 }
 
 // SetAnswer saves the answer of the sentinel command.

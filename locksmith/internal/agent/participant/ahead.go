@@ -22,9 +22,9 @@ type comparison struct {
 	plan []string
 
 	at    time.Time // of the last read; zero: the result is unknown
-	stamp int64     // see [rollout.Versions]
+	stamp int64     // changes when the versions of the earlier stages do: see [rollout.Versions]
 	newer []string  // the versions of the plan by which the machine is ahead
-	stage int       // the earliest that has one of their packages
+	stage int       // the earliest stage that has run an older version of one of these packages
 }
 
 func (t *task) isAhead() bool { return len(t.comparison.newer) > 0 }
@@ -36,8 +36,8 @@ func (p *Participant) followsCanaries(t *task) bool {
 	return len(t.comparison.plan) > 0 && !isRepair
 }
 
-// CompareWithCanaries brings [Participant.WhyAhead] up to date. It compares once when the machine's turn comes, and again
-// and again while the machine is ahead.
+// CompareWithCanaries brings [Participant.WhyAhead] up to date. It compares once when the machine's turn comes, and then at
+// intervals while the machine is ahead.
 func (p *Participant) CompareWithCanaries(ctx context.Context, now time.Time) {
 	t := p.nextUpdate(now)
 	if t == nil {
@@ -92,7 +92,8 @@ func (p *Participant) compare(ctx context.Context, t *task, now time.Time) error
 	}
 
 	*c = result
-	t.Progress.Preparation.Untried, t.planToCompare = rollout.Packages{}, c.plan // the canaries may have run more since the last report
+	// Make the next report list the untried versions anew, because the canaries may have run more since the last one.
+	t.Progress.Preparation.Untried, t.planToCompare = rollout.Packages{}, c.plan
 	return nil
 }
 
@@ -134,10 +135,11 @@ const (
 	maxSearchDelay = 5 * time.Minute
 )
 
-// search is a canary's search for the versions that later stages want.
+// search is a canary's search for the versions that later stages want. To search is to record a new plan, and to look for them in
+// it.
 type search struct {
-	asked   []string      // all that they had asked for at the last look
-	endedAt time.Time     // of the last search, or of a look that needed none
+	asked   []string      // the versions that later stages had asked for at the last look
+	endedAt time.Time     // when the last search ended, or a look found that none was needed
 	delay   time.Duration // from then until the next search, unless they ask for more
 	wanted  []string      // what the running search is for; empty: none runs
 }
@@ -197,6 +199,7 @@ func (p *Participant) EndSearch(ctx context.Context, rolloutID string, plan []st
 		p.Warn("cannot tell whether the machine can get the versions that later stages wait for", err)
 		return false
 	}
+	// RolledBack compares two lists of versions. Here it yields the wanted versions that are newer than what the machine can get.
 	missing := update.RolledBack(wanted, slices.Concat(installed, plan))
 	found := without(wanted, missing)
 	if len(found) == 0 {
@@ -204,7 +207,8 @@ func (p *Participant) EndSearch(ctx context.Context, rolloutID string, plan []st
 		return false
 	}
 
-	rest, err := p.readRest(ctx, t, now) // a pending machine would revive a rollout that is done
+	// Update again only if the rollout is still active. Otherwise this machine would become pending, and revive a finished rollout.
+	rest, err := p.readRest(ctx, t, now)
 	p.Warn("cannot read the rollout of an update that is done", err)
 	if !rest.IsActive {
 		return false

@@ -43,8 +43,8 @@ func (p *Participant) Expire() { p.isStale.Store(true) }
 // SetTerms takes the terms of the group from a poll, or nil if that has failed.
 func (p *Participant) SetTerms(terms *slots.Terms) { p.terms.SetGroup(terms) }
 
-// NotePoll takes the stamp of the group's rollouts from a poll. If they have changed, the next step reads them. If not, the
-// poll replaces the periodic read, unless a task needs that for another reason.
+// NotePoll takes the stamp of the group's rollouts from a poll. The stamp changes whenever a rollout does, and then the next step
+// reads them. If it has not changed, the poll replaces the periodic read, unless a task does more than wait.
 func (p *Participant) NotePoll(rollouts continuity.Stamp, now time.Time) {
 	earlier := p.polled
 	p.polled = rollouts
@@ -57,7 +57,7 @@ func (p *Participant) NotePoll(rollouts continuity.Stamp, now time.Time) {
 	case !rollouts.IsKnown(): // the periodic reads go on
 	case !rollouts.Matches(earlier):
 		p.Expire()
-	case !p.hasRead, p.damage != nil: // the next read may succeed
+	case !p.hasRead, p.damage != nil: // the last read has failed, so the next one stays due
 	case !slices.ContainsFunc(p.Tasks, needsRead):
 		p.nextRead = now.Add(InboxPoll)
 		p.prune(now)
@@ -83,6 +83,7 @@ func (p *Participant) Read(ctx context.Context, now time.Time) error {
 // readAssignments reads the assignments of new rollouts, and those of the tasks that may still change.
 func (p *Participant) readAssignments(ctx context.Context, now time.Time) error {
 	current := map[string]bool{}
+	// For each rollout, the callback returns the names under which it lists this machine, or nil to skip the rollout.
 	assignments, revision, err := p.openInbox().Read(ctx, func(id string) *rollout.Target {
 		t := p.find(id)
 		if t == nil {
@@ -128,7 +129,8 @@ func (p *Participant) inInbox(ctx context.Context, read func(context.Context) er
 	return err
 }
 
-// takeOver updates the tasks after a read. staysCurrent is true for those that the read has passed over.
+// takeOver copies the assignments of a read into the tasks, and adds a task for each new rollout. staysCurrent is true for the
+// tasks that the read has skipped on purpose.
 func (p *Participant) takeOver(ctx context.Context, assignments []rollout.Assignment, revision int64, staysCurrent func(*task) bool, now time.Time) error {
 	if err := p.readUsers(ctx, assignments, now); err != nil {
 		return err
@@ -136,7 +138,7 @@ func (p *Participant) takeOver(ctx context.Context, assignments []rollout.Assign
 	for _, t := range p.Tasks {
 		t.isCurrent = staysCurrent(t)
 	}
-	if revision < p.Revision { // the watch waits for a revision that is far off
+	if revision < p.Revision { // the store was restored, and the watch would wait for a revision that is far off
 		p.unwatch()
 	}
 	p.observe(revision)
@@ -162,7 +164,7 @@ func (p *Participant) takeOver(ctx context.Context, assignments []rollout.Assign
 // readUsers finds out whether the store has users, if the assignments depend on that.
 func (p *Participant) readUsers(ctx context.Context, assignments []rollout.Assignment, now time.Time) error {
 	matters := len(assignments) > 0 && !p.Settings.Rollouts.WithoutUsers
-	hasJustAsked := p.hasUsers && now.Sub(p.usersAt).Abs() < time.Second // the brakes come in a row
+	hasJustAsked := p.hasUsers && now.Sub(p.usersAt).Abs() < time.Second // the brakes read several times in quick succession
 	if !matters || hasJustAsked {
 		return nil
 	}
@@ -187,15 +189,16 @@ func (p *Participant) checkStages(ctx context.Context, now time.Time) {
 		hasAdvanced, err := setup.Read(ctx, p.Setup, func(ctx context.Context) (bool, error) {
 			return p.openInbox().HasAdvanced(ctx, &t.Assignment)
 		})
-		if err != nil || hasAdvanced { // the read reports the error
+		if err != nil || hasAdvanced { // a full read follows, and reports the error if it lasts
 			p.nextRead = now
 			return
 		}
 	}
 }
 
-// stageInterval grows with the rollout, so that about stageChecksPerPoll of its machines ask in each poll. At the front,
-// a machine with a priority asks in each: otherwise the others would pass it.
+// stageInterval returns the time between two checks of the earlier stages. It grows with the rollout, so that about
+// stageChecksPerPoll of its machines ask in each poll interval. A machine at the front that has a priority asks in every interval,
+// because the others would otherwise pass it.
 func (p *Participant) stageInterval(t *task) time.Duration {
 	const stageChecksPerPoll = 10
 	interval := min(InboxPoll, time.Duration(t.Rollout.Machines)*p.Settings.Poll/stageChecksPerPoll)
@@ -205,8 +208,8 @@ func (p *Participant) stageInterval(t *task) time.Duration {
 	return interval
 }
 
-// IsFarFromTurn reports whether the machine waits in a large rollout for an earlier stage or its time to join, or with
-// a restart in a long queue.
+// IsFarFromTurn reports whether the machine will not act soon: it waits in a large rollout for an earlier stage or for its time to
+// join the queue, or its restart is far back in a long queue.
 func (p *Participant) IsFarFromTurn() bool {
 	isFar := func(t *task) bool {
 		awaitsLargeStage := t.awaitsStage() && p.stageInterval(t) >= InboxPoll/3

@@ -8,7 +8,8 @@ import (
 	"github.com/coordd/coordd/locksmith/restart"
 )
 
-// A restart may wait in a queue for hours, so it runs in a goroutine of its own. This file has all that it shares with the agent.
+// A restart may wait in a queue for hours, so it runs in a goroutine of its own, as a job. This file has everything that the job
+// shares with the agent's goroutine. restart.go starts the job and answers it.
 
 // Units restarts the units of a machine. It may be used concurrently.
 type Units interface {
@@ -17,8 +18,8 @@ type Units interface {
 	Prepare(ctx context.Context, c *restart.Config) error
 }
 
-// restartJob is a [restart.Run] beside the agent, which may reboot the machine while that waits. The job decides nothing about the
-// rollout: with its slot, it asks the agent.
+// restartJob is a call of [restart.Run] that runs beside the agent, so the agent may reboot the machine while the job waits. The
+// job decides nothing about the rollout: once it has its slot, it asks the agent for permission.
 type restartJob struct {
 	Units
 	task   *task // owned by the agent
@@ -34,7 +35,7 @@ type restartJob struct {
 	isAllowed bool // the agent has allowed the restart; owned by the agent
 }
 
-// Restart notes when the checks begin.
+// Restart restarts the unit, and tells the agent that the health checks begin.
 func (j *restartJob) Restart(ctx context.Context, unit string) error {
 	err := j.Units.Restart(ctx, unit)
 	j.isRestarted.Store(err == nil)
@@ -48,7 +49,7 @@ func (j *restartJob) onWait(why reason.List) {
 	j.wakeUp()
 }
 
-// isOnCall reports whether a job waits in a long queue.
+// isOnCall reports whether a job waits far back in a long queue, so that its turn is not near.
 func (p *Participant) isOnCall() bool {
 	if p.job == nil {
 		return false
@@ -63,7 +64,7 @@ type question struct {
 	answer  chan error
 }
 
-// proceed is [restart.Config.Proceed].
+// proceed is [restart.Config.Proceed]. It runs in the job's goroutine, and blocks until the agent's next step has answered.
 func (j *restartJob) proceed(ctx context.Context, confirm func(context.Context) reason.List) error {
 	q := question{confirm, make(chan error, 1)}
 	j.waits.Store(nil)

@@ -31,30 +31,30 @@ type Participant struct {
 
 	taskList
 	inbox    *rollout.Inbox   // nil: the agent has not followed in this group
-	polled   continuity.Stamp // of the rollouts at the last poll
+	polled   continuity.Stamp // identifies the state of the group's rollouts at the last poll
 	news     News             // for the next Refresh to return
 	nextRead time.Time
 	hasRead  bool      // the last read has succeeded
-	hasUsers bool      // the store, at the last read that needed it
-	usersAt  time.Time // of that read
+	hasUsers bool      // the store has user accounts; without them, anybody can start a rollout
+	usersAt  time.Time // when hasUsers was read
 	denied   string    // why the store does not let the agent read its inbox; "": it does
 
-	reboot     Reboot  // at the last step
+	reboot     Reboot  // how far the agent's reboot was at the last step
 	isVerified bool    // the health checks have passed in this boot
-	requested  []*task // whose reboot was among the last requests
+	requested  []*task // the tasks for which [Participant.Requests] has last asked for a reboot or an update
 
 	job       *restartJob     // nil: no restart runs or waits for its slot
-	terms     admission.Terms // for restarts
-	isLeaving bool            // no restart begins: the agent waits for the end of one to leave its group
+	terms     admission.Terms // what the rules check a restart against
+	isLeaving bool            // the agent wants to leave its group, so no further restart begins
 	nextJob   time.Time       // no restart begins earlier
-	rechecks  rechecks
+	rechecks  rechecks        // the failed restarts that still keep a slot: see recheck.go
 
-	updateWarnings   reason.List // for Consent
+	updateWarnings   reason.List // the machine's warnings about updates, which Consent publishes
 	updateWarningsAt time.Time   // when the machine was last asked for them
 
 	isStale   atomic.Bool // a rollout has changed since the last read
-	deferral  deferral
-	stopWatch func() // nil: there is no watch
+	deferral  deferral    // which changes may wait for the next poll: see watch.go
+	stopWatch func()      // nil: there is no watch
 	running   sync.WaitGroup
 }
 
@@ -63,8 +63,8 @@ func (p *Participant) Load() { p.load(p.StateDir) }
 
 // Intervals and limits.
 const (
-	InboxPoll = rollout.NoticeTime // between two reads, unless a rollout changes or [Participant.NotePoll] saves one
-	maxWhy    = 1000               // bytes
+	InboxPoll = rollout.NoticeTime // the time between two reads, unless a rollout changes or [Participant.NotePoll] makes one needless
+	maxWhy    = 1000               // the longest explanation in a report, in bytes
 )
 
 func (p *Participant) wakeUp() {
@@ -74,7 +74,7 @@ func (p *Participant) wakeUp() {
 	}
 }
 
-// Consent returns what rollouts may ask of the machine.
+// Consent returns what rollouts may ask of the machine, for its status in the store. An Obstacle refuses all rollouts.
 func (p *Participant) Consent(now time.Time) *slots.Consent {
 	allowed := &p.Settings.Rollouts
 	c := &slots.Consent{Reboot: allowed.Reboot, Restart: allowed.Restart, Update: allowed.Update, WithoutUsers: allowed.WithoutUsers, KnowsUpdates: true}
@@ -103,7 +103,8 @@ func (p *Participant) HasOpenTasks() bool {
 	return slices.ContainsFunc(p.Tasks, func(t *task) bool { return !t.isOver() })
 }
 
-// Follows reports whether the agent reads its inbox. If its settings allow no rollouts, it needs no permission for that.
+// Follows reports whether the agent reads its inbox. An agent whose settings allow no rollouts, and which has no open task, does
+// not read it, and so needs no permission for that in the store.
 func (p *Participant) Follows() bool {
 	canRead := p.Rollouts != nil && p.Group != nil && p.BootID != "" // the boot ID is known once the agent has started
 	mayBeAsked := p.Settings.Rollouts.Any() || p.HasOpenTasks()
@@ -120,7 +121,9 @@ type News struct {
 // Refresh reads the rollouts if that is due. Without an answer of the store, the agent goes on with what it knows: it
 // reads again before it acts.
 func (p *Participant) Refresh(ctx context.Context, now time.Time) (news News) {
-	p.news.IsRetried = false // a retry that the brakes have seen must not shorten the back-off from a later failure
+	// Forget a retry that a read by the brakes has found since the last step. It must not shorten the back-off after a later
+	// failure.
+	p.news.IsRetried = false
 
 	// Ask the machine for its warnings once a minute, so that each ends soon after its cause.
 	if unit := p.Settings.Rollouts.Update; unit != "" && now.Sub(p.updateWarningsAt).Abs() >= time.Minute {
@@ -142,12 +145,13 @@ func (p *Participant) Refresh(ctx context.Context, now time.Time) (news News) {
 	return news
 }
 
-// isAtMostAhead reports whether a time is still to come, and within a limit. One beyond that was set by a clock that was ahead.
+// isAtMostAhead reports whether t is in the future, by no more than limit. A later t was computed before the clock was set back,
+// and must not be waited for.
 func isAtMostAhead(t, now time.Time, limit time.Duration) bool {
 	return t.After(now) && t.Sub(now) <= limit
 }
 
-// Step follows Refresh. It brings the progress of the tasks up to date, and runs restarts.
+// Step brings the progress of the tasks up to date, and runs restarts. Call it after Refresh.
 func (p *Participant) Step(ctx context.Context, r Reboot, now time.Time) {
 	p.Track(ctx, r, now)
 	for _, t := range p.trials(now) {
@@ -164,7 +168,7 @@ func (p *Participant) whyNot(t *task, now time.Time) (rollout.State, reason.List
 	}
 
 	if ended := cmp.Or(t.Ended, r.Ended(now)); ended != "" {
-		if r.Ended(now) == "" { // operators must learn what the store has lost
+		if r.Ended(now) == "" { // the store has forgotten the end, as after a restore, so tell the operators
 			return rollout.Failed, because(reason.RolloutEnded, "its agent has seen the rollout end, so start a new one: "+ended)
 		}
 		return rollout.Waiting, because(reason.RolloutEnded, "the rollout is over: "+ended)
@@ -185,7 +189,8 @@ func (p *Participant) whyNot(t *task, now time.Time) (rollout.State, reason.List
 		return rollout.Waiting, staggered
 	case now.Before(r.NotBefore):
 		return rollout.Waiting, reason.List{{Code: reason.RolloutScheduled, Subject: r.ID, Until: r.NotBefore.UTC()}}
-	case !t.turnSince.IsZero(), isRepair: // a repair waits for no stage: the canaries may need the slot that it keeps
+	// It is the machine's turn. A repair waits for no stage, because the canaries may need the slot that this machine keeps.
+	case !t.turnSince.IsZero(), isRepair:
 		return rollout.Waiting, nil
 	case t.Stage < 0:
 		return rollout.Waiting, because(reason.Canary, "another machine has relapsed after its update, or has failed in its handover")
@@ -245,7 +250,7 @@ func (p *Participant) saveOrFail(tasks []*task, now time.Time) error {
 
 func (p *Participant) saveTasks() { p.Warn("cannot save the rollouts", p.save(p.StateDir)) }
 
-// Report writes the progress that the store lacks.
+// Report writes the progress of each task to the store, unless the store has it already.
 func (p *Participant) Report(ctx context.Context) error {
 	for _, t := range p.Tasks {
 		if !t.isCurrent || t.isReported() {
@@ -274,7 +279,8 @@ func (p *Participant) Report(ctx context.Context) error {
 	return nil
 }
 
-// End ends the watch, and a restart: the machine keeps its slot if that has begun.
+// End stops the watch and a running job, when the agent stops. If the job has begun to restart its unit, the machine keeps the
+// slot.
 func (p *Participant) End(timeout time.Duration) {
 	p.unwatch()
 	if p.job != nil {

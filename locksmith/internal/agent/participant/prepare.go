@@ -21,10 +21,11 @@ type PendingUpdate struct {
 	RecordID  string // names the versions to install; a retry of this machine or of a canary changes the ID
 	IsDue     bool   // no pause, earlier stage or stagger makes the machine wait
 	IsCanary  bool
-	IsAhead   bool // of its canaries, at the last comparison
-	IsRepeat  bool // the machine has been done in this rollout
-	IsSearch  bool // it still is, and only records: see [Participant.EndSearch]
+	IsAhead   bool // its plan was newer than the versions of its canaries at the last comparison
+	IsRepeat  bool // the machine was done in this rollout, and updates again for a later stage
+	IsSearch  bool // the machine is done, and only records a new plan: see [Participant.EndSearch]
 
+	// The delays keep the machines of a large rollout from asking their package mirror all at once.
 	RecordDelay   time.Duration
 	DownloadDelay time.Duration
 }
@@ -59,7 +60,8 @@ func (t *task) recordID() string {
 	return id
 }
 
-// RenewRecordID gives a pending update another RecordID, and returns it. The package manager records only once for each.
+// RenewRecordID gives a pending update another RecordID, and returns it. That makes the package manager record a new plan, which it
+// does only once for each ID.
 func (p *Participant) RenewRecordID(rolloutID string) string {
 	t := p.find(rolloutID)
 	t.Searches++
@@ -88,7 +90,8 @@ func (p *Participant) isPending(t *task, now time.Time) bool {
 	return !why.Has(reason.RolloutEnded, reason.RolloutRefused)
 }
 
-// ReportRecord notes that the machine has just recorded its versions. Call it before ReportPrepareError ends a failure.
+// ReportRecord is called when the machine has just recorded its versions. If that is later than the rollout expects, or follows a
+// failure, the report gets the time. Call it before ReportPrepareError clears the failure.
 func (p *Participant) ReportRecord(rolloutID string, now time.Time) {
 	t := p.find(rolloutID)
 	if t.Progress.Preparation.Error != "" || now.After(t.Rollout.RecordedBy()) {
@@ -101,7 +104,7 @@ func (p *Participant) ReportPlan(rolloutID string, versions []string) {
 	t := p.find(rolloutID)
 	t.Progress.Preparation.Planned = new(rollout.PackagesOf(versions))
 	t.Progress.Preparation.Untried = rollout.Packages{}
-	if t.Target.Stage <= t.Rollout.FirstStage {
+	if t.Target.Stage <= t.Rollout.FirstStage { // there is no earlier stage to compare the plan with
 		return
 	}
 
@@ -148,7 +151,8 @@ func (p *Participant) FinishUpToDate(rolloutID, unit string, findings rollout.Fi
 	p.progress(t, rollout.Done, now, reason.New(reason.Other, "it had nothing to install, and was not drained"))
 }
 
-// comparePlan finds the planned versions that no earlier stage has run, once the rollout lets the machine go.
+// comparePlan adds to the report the planned versions that no earlier stage has run. It does so only once the task has no reason to
+// wait.
 func (p *Participant) comparePlan(ctx context.Context, t *task) error {
 	if len(t.planToCompare) == 0 || t.Progress.Reason.Code != "" {
 		return nil

@@ -16,9 +16,11 @@ import (
 
 // This file has the tasks that reboot the machine: their requests, and how their progress follows from the agent's state.
 //
-// A rollout is a trigger that requests one reboot for each attempt. So it needs none of the guards against requests that repeat.
+// To the agent, a rollout is one more trigger, that is, a source of requests for a reboot. It makes only one request for each
+// attempt, so it needs none of the guards against reboot loops that other triggers have.
 
-// Requests returns the requests of rollouts. Without mayUpdate, it leaves out updates that have not begun: they are no reason to reboot.
+// Requests returns a request for each rollout that wants the machine to reboot or update now, and remembers their tasks. Without
+// mayUpdate, it leaves out updates that have not begun, because they are no reason to reboot.
 func (p *Participant) Requests(mayUpdate bool, now time.Time) (requests []triggers.Request) {
 	p.requested = nil
 	var nextUpdate *task
@@ -38,10 +40,11 @@ func (p *Participant) Requests(mayUpdate bool, now time.Time) (requests []trigge
 	return requests
 }
 
-// ForgetRequests is for a reboot that no rollout has asked for. It lasts until the next [Participant.Requests].
+// ForgetRequests detaches the rollouts from a reboot that none of them has asked for, until the next [Participant.Requests].
 func (p *Participant) ForgetRequests() { p.requested = nil }
 
-// StillRequests reads the rollouts of the last requests, and reports whether all are still due. No watch reports a restore.
+// StillRequests reads the rollouts of the last requests, and reports whether all are still due. It does not rely on the watch,
+// because that would not report a restore of the store.
 func (p *Participant) StillRequests(ctx context.Context, now time.Time) (bool, error) {
 	if len(p.requested) == 0 {
 		return true, nil
@@ -85,7 +88,7 @@ type Reboot struct {
 	Why       reason.List
 	HasJoined bool        // the machine is in the queue, or further
 	MayGoDown bool        // logind may still act on a request
-	Refused   reason.List // why it has not, if this agent has asked it
+	Refused   reason.List // why the machine has not gone down, if this agent has asked logind
 }
 
 // Track derives the progress of the rollouts from the agent's reboot.
@@ -116,7 +119,7 @@ func (p *Participant) trackReboot(ctx context.Context, t *task, now time.Time) {
 	goesDown := p.reboot.State == rollout.Draining || p.reboot.State == rollout.Down
 	sharesUpdate := isRequested || t.Progress.State == rollout.Updating
 	switch {
-	case t.BootID != p.BootID:
+	case t.BootID != p.BootID: // the machine has booted since the rollout asked
 		p.trackReturn(ctx, t, now)
 	case t.Progress.State == rollout.Failed: // until an operator retries it
 	case t.Acted && p.reboot.MayGoDown: // the outcome is open
@@ -133,7 +136,8 @@ func (p *Participant) trackReboot(ctx context.Context, t *task, now time.Time) {
 	}
 }
 
-// countOtherBoot decides whether a boot for another reason replaces the rollout's. If the rollout names a kernel, only that matters.
+// countOtherBoot decides whether a boot that the rollout has not caused counts as its reboot. Setting t.BootID to the current boot
+// means that it does not. If the rollout names a kernel, all that matters is whether the machine runs that kernel.
 func (p *Participant) countOtherBoot(t *task, now time.Time) {
 	switch kernel := t.Rollout.Kernel; {
 	case t.Ended != "": // no boot completes a rollout that is over

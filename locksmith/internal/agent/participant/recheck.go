@@ -27,7 +27,8 @@ func (p *Participant) LastKeptRestart() time.Time {
 	return restart.LastKept(p.Units)
 }
 
-// FindFailedRestarts takes all slots with the machine's id, and picks those that [Participant.Recheck] looks after.
+// FindFailedRestarts is given all slots that have the machine's id. It remembers those that a failed restart on this machine has
+// kept, for [Participant.Recheck].
 func (p *Participant) FindFailedRestarts(held []*slots.Slot) {
 	var found rechecks
 	for _, slot := range held {
@@ -47,12 +48,13 @@ func (p *Participant) FindFailedRestarts(held []*slots.Slot) {
 	p.rechecks = found
 }
 
-// isOwnRestart keeps the agent from commenting on a clone's slot. A release needs more: see [restart.Recheck].
+// isOwnRestart reports whether a restart on this machine has taken a slot, and not one on a clone with the same id. That is enough
+// to report on the slot. To release it, [restart.Recheck] needs more proof.
 func (p *Participant) isOwnRestart(r *slots.Record) bool {
 	if r.TakenBy != slots.TakenByRestart || r.BootID == "" {
 		return false
 	}
-	isItsBoot := func(id string) bool { return strings.HasPrefix(id, r.BootID) } // agents append their soft reboots
+	isItsBoot := func(id string) bool { return strings.HasPrefix(id, r.BootID) } // an agent's boot ID has a suffix after a soft reboot
 	isOfEarlierBoot := slots.SameHost(r.Hostname, p.Self.Hostname) && slices.ContainsFunc(p.Journal.Boots, isItsBoot)
 	return isItsBoot(p.BootID) || isOfEarlierBoot
 }
@@ -63,7 +65,7 @@ func (p *Participant) Recheck(ctx context.Context, now time.Time) {
 		p.rechecks = nil
 	}
 	isRestarting := p.job != nil && p.job.isAllowed
-	if len(p.rechecks) == 0 || isRestarting { // the job's result would overwrite the task's
+	if len(p.rechecks) == 0 || isRestarting { // the result of the running job would overwrite what a recheck reports
 		return
 	}
 

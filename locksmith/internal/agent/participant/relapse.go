@@ -22,7 +22,7 @@ import (
 //	  ▲         │           │
 //	  └─────────┴───────────┘ the checks pass, and nothing was rolled back
 
-// relapse is the zero value for a task that has none.
+// relapse describes the relapse of a task. The zero value means that the task has none.
 type relapse struct {
 	Since     time.Time `json:"since"`
 	IsCurrent bool      `json:"current,omitempty"` // no update has begun since
@@ -31,7 +31,7 @@ type relapse struct {
 
 // Cause says how a relapse has come about. Its zero value is a health check that fails in the soak.
 type Cause struct {
-	Rollback    string `json:"rollback,omitempty"` // names the replaced packages; no health check ends that
+	Rollback    string `json:"rollback,omitempty"` // names the packages that were rolled back; passing checks do not end that
 	IsAfterSoak bool   `json:"after_soak,omitempty"`
 }
 
@@ -74,7 +74,8 @@ func (p *Participant) IsCanary() bool { return p.lastUpdate().isCanary() }
 
 func (t *task) isCanary() bool { return t.Rollout.GoesFirst(&t.Target) }
 
-// IsUpdatedCanary reports whether a machine is a canary in the rollout of this machine's last update, and has installed its update.
+// IsUpdatedCanary reports whether the other machine is a canary in the rollout of this machine's last update, and has installed
+// that update.
 func (p *Participant) IsUpdatedCanary(ctx context.Context, other machine.Identity) (bool, error) {
 	return setup.Read(ctx, p.Setup, func(ctx context.Context) (bool, error) {
 		v, err := p.Rollouts.Read(ctx, &p.lastUpdate().Rollout, nil)
@@ -149,7 +150,8 @@ func (p *Participant) Recover(now time.Time) {
 	}
 }
 
-// trackRelapse reports a relapse, and from health.deadline on a failure.
+// trackRelapse sets the progress of a task that has relapsed. The task is checking at first, and has failed once the setting
+// health.deadline has passed. It fails at once after a rollback, or if another update has followed.
 func (p *Participant) trackRelapse(t *task, now time.Time) {
 	update, unhealthy, deadline := p.Journal.LastUpdate, p.Journal.Unhealthy, p.Settings.Health.Deadline
 	isOverdue := deadline > 0 && now.Sub(t.Relapse.Since) >= deadline
@@ -160,7 +162,7 @@ func (p *Participant) trackRelapse(t *task, now time.Time) {
 		return
 	case !slices.Contains(p.relapses(), t):
 		update.Failure = "it was not healthy in its soak, and another update has followed"
-	case !p.Journal.IsUnhealthy(): // Recover follows
+	case !p.Journal.IsUnhealthy(): // the machine is healthy again, and Recover will end the relapse
 		return
 	case unhealthy.Code == reason.Unhealthy && isOverdue:
 		update.Failure = fmt.Sprintf("not healthy for %v after its update, so the rollout continues only when its checks pass: %s",

@@ -80,12 +80,13 @@ func isObstacle(r reason.Reason) bool {
 	return r.Code == reason.StepFailed || slices.Contains([]rules.Rule{rules.Inhibitors, rules.Blockers, rules.Quorum}, rules.Of(r.Code))
 }
 
-// whyNotRestart is whyNot with the rules of the machine. The job checks the quorum, which depends on the unit.
+// whyNotRestart returns why a restart must wait: first what the rollout says (whyNot), then the machine's own rules, such as its
+// window and its blockers. It leaves the check of the quorum to the job, because that depends on the unit.
 func (p *Participant) whyNotRestart(ctx context.Context, t *task, now time.Time) (rollout.State, reason.List) {
 	if state, why := p.whyNot(t, now); len(why) > 0 {
 		return state, why
 	}
-	if s := p.reboot.State; s != rollout.Waiting && s != rollout.Failed { // the unit may be stopped only for now
+	if s := p.reboot.State; s != rollout.Waiting && s != rollout.Failed { // the drain may have stopped the unit for a while
 		return rollout.Waiting, reason.List{reason.New(reason.Busy, "the reboot of this machine is not over")}
 	}
 	ctx, cancel := context.WithTimeout(ctx, setup.CheckTimeout)
@@ -101,12 +102,12 @@ func (p *Participant) whyNotRestart(ctx context.Context, t *task, now time.Time)
 	return rollout.Waiting, controller.Refusals(ctx, request, now)
 }
 
-// restartRequest returns what the restart of a task asks the rules for.
+// restartRequest describes the restart of a task, for the rules and for the request of a slot.
 func (p *Participant) restartRequest(t *task) *admission.Request {
 	r := &admission.Request{SlotRequest: p.Self, Way: rules.RolloutRestart, IsRepair: p.Journal.IsUnhealthy()}
 	r.Unit, r.BootID, r.Home, r.Since, r.TakenBy = t.Rollout.Unit, p.BootID, p.Group.Name(), t.turnSince.UTC(), slots.TakenByRestart
 	r.Stage, r.Priority = t.Target.Stage, 0
-	if r.Stage == t.Rollout.FirstStage { // it has no canaries in this rollout
+	if r.Stage == t.Rollout.FirstStage { // no stage of this rollout is earlier, so the machine waits for no canary
 		r.Stage = 0
 	}
 	return r
@@ -176,7 +177,8 @@ func (p *Participant) stepJob(ctx context.Context, now time.Time) {
 	}
 }
 
-// allowRestart is the last check before a restart. The blockers are slow, so the quorum, the store and the window come after them.
+// allowRestart is the last check before a restart. The blockers are slow, so they run first: the answers about the quorum, the
+// rollout and the window are then still fresh when the restart begins.
 func (p *Participant) allowRestart(ctx context.Context, job *restartJob, q question, now time.Time) error {
 	t, clock := job.task, setup.ClockFrom(now)
 	if _, why := p.whyNotRestart(ctx, t, now); len(why) > 0 || len(q.confirm(ctx)) > 0 {
@@ -210,13 +212,14 @@ func (p *Participant) endRestart(err error, now time.Time) {
 		p.fail(t, err.Error(), now)
 	case err == nil: // a clean-up has ended
 	case errors.Is(err, errNotNow), errors.Is(err, context.Canceled):
-		t.Began = true // if the store did not answer, it has left a slot
+		t.Began = true // if the store did not answer, the job may have left a slot, so a clean-up follows
 	default:
 		t.Began, t.jobError, p.nextJob = true, err.Error(), now.Add(setup.MaxBackoff)
 	}
 }
 
-// StopRestart is for an agent that must leave its group. It ends a restart that has not begun, and reports whether there is none.
+// StopRestart is for an agent that must leave its group. It cancels a job that has not begun to restart its unit, and reports
+// whether no job is left.
 func (p *Participant) StopRestart() bool {
 	p.isLeaving = p.job != nil
 	if p.job != nil && !p.job.isAllowed {

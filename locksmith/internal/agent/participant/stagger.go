@@ -12,9 +12,10 @@ import (
 // If thousands of machines joined the queue in the same moment, they would overload the store. So those of a large rollout
 // join one after another, each after its own delay: see [rollout.Assignment.JoinDelay].
 
-// release is news that lets many machines go: the start of a rollout, of their stage, or the end of a pause.
+// release is an event that permits many machines to go: the start of a rollout or of their stage, or the end of a pause. It has
+// nothing to do with the release of a slot.
 type release struct {
-	seen  time.Time
+	seen  time.Time     // when this machine learned of the event
 	delay time.Duration // until this machine joins the queue
 }
 
@@ -47,8 +48,9 @@ func (p *Participant) whyStaggered(t *task, now time.Time) reason.List {
 	return reason.List{{Code: reason.RolloutStaggered, Subject: t.Rollout.ID, Until: joinAt.UTC()}}
 }
 
-// Stagger adds the delays of rollouts to the rules for a reboot. They also apply to the machine's own triggers, which a scheduled
-// or paused rollout has held back on all its machines. A scheduled rollout does not delay the request of another rollout.
+// Stagger adds the delays of rollouts to c, which decides whether the machine may queue for a reboot. The delays also apply to
+// reboots that the machine's own triggers ask for, because a scheduled or paused rollout has held those back on all its machines. A
+// scheduled rollout does not delay the request of another rollout.
 func (p *Participant) Stagger(c *admission.Controller, now time.Time) {
 	for _, t := range p.Tasks {
 		yieldsToOther := t.Rollout.IsScheduled(now) && len(p.requested) > 0
@@ -65,8 +67,8 @@ func (p *Participant) stagger(c *admission.Controller, t *task, now time.Time) {
 	}
 }
 
-// Backdate returns since when the last requests would have been made without their delay, if that is before since. A canary
-// that has died in its soak stops only the machines that asked before the soak's end.
+// Backdate returns the time at which the last requests would have been made without their delay, or since if that is earlier. The
+// time matters because a canary that has died in its soak stops only the machines that asked before the end of the soak.
 func (p *Participant) Backdate(since time.Time) time.Time {
 	for _, t := range p.requested {
 		if t.release.delay > 0 && t.releasedAt().Before(since) {

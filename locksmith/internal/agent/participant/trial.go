@@ -9,9 +9,10 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
-// A machine whose update is done stays on trial until its rollout is over, because other machines have yet to install the same
-// versions. No watch reports that end, so the machine asks for it now and then. Late news only costs some needless checks:
-// the machine always asks before it reports a failure. A later update ends no trial, so there may be several.
+// A machine whose update is done stays on trial until its rollout is over: it keeps checking its health, because other machines
+// have yet to install the same versions. No watch reports the end of the rollout, so the machine asks for it now and then. Late
+// news only costs some needless checks, because the machine always asks before it reports a failure. A later update ends no trial,
+// so a machine may be on trial in several rollouts.
 
 // trial is what a machine that is done knows about the rest of its rollout.
 type trial struct {
@@ -58,7 +59,8 @@ func (p *Participant) readRest(ctx context.Context, t *task, now time.Time) (rol
 	return rest, err
 }
 
-// doubtEndOfTrial follows a change of the group's rollouts: the retry of a skipped machine revives a rollout that was done.
+// doubtEndOfTrial resumes the trials that were over, until the store confirms their end again. It is called when the group's
+// rollouts have changed, because the retry of a skipped machine revives a rollout that was done.
 func (p *Participant) doubtEndOfTrial(now time.Time) {
 	for _, t := range p.Tasks {
 		if t.trial.isOver {
@@ -80,8 +82,8 @@ func (p *Participant) followTrial(ctx context.Context, t *task, now time.Time) {
 	p.WarnUnlessEnded(ctx, "cannot read the rollout of an update that is done", err)
 }
 
-// trialInterval is short for a canary, because a later stage may be waiting for it. The machines of the last stage together
-// ask at most once a second.
+// trialInterval returns the time between two reads of followTrial. It is short in all stages but the last, because a later stage
+// may be waiting for this machine to update again. The machines of the last stage together ask at most once a second.
 func (p *Participant) trialInterval(t *task) time.Duration {
 	if t.Target.Stage < t.Rollout.LastStage {
 		return max(p.Settings.Poll, p.stageInterval(t))

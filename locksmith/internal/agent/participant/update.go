@@ -11,17 +11,19 @@ import (
 	"github.com/coordd/coordd/proto/coordv1"
 )
 
-// A task has the report of its update, which package updater derives from the journal. The report outlasts the journal's record.
-// With UpdateNeedsReboot, the task goes on like the task of a reboot.
+// This file has the tasks that update packages. Package updater runs the update, and calls the methods here to fill in the task's
+// report, Progress.Update. The report remains after the journal has dropped its record of the update. Its result changes as shown
+// below. With UpdateNeedsReboot, the task goes on like the task of a reboot.
 //
 //	none ──► UpdateRuns ──► UpdateSucceeded ◄──► UpdateNeedsReboot
 //	             └──────────────┴───► UpdateFailed ◄────┘
 
+// result returns how far the task's update is. It is "" until the update begins.
 func (t *task) result() rollout.UpdateResult { return t.Progress.Update.Result }
 
 func (t *task) awaitsUpdate() bool { return t.Rollout.Update && t.result() == "" }
 
-// needsNoStep reports whether the update of a task has begun, and asks for no reboot.
+// needsNoStep reports whether the task has nothing left to request: its update has begun, and asks for no reboot.
 func (t *task) needsNoStep() bool { return t.result() != "" && t.result() != rollout.UpdateNeedsReboot }
 
 // updates returns the tasks that have one of these results, and have neither ended nor relapsed.
@@ -56,7 +58,8 @@ func (p *Participant) AwaitsReboot() bool {
 	return t.result() == rollout.UpdateNeedsReboot && t.BootID == p.BootID
 }
 
-// BeginUpdate makes it durable that a unit runs for the requested updates. After an error it must not.
+// BeginUpdate saves on the disk that a systemd unit is about to install the requested updates. After an error, the unit must not
+// start.
 func (p *Participant) BeginUpdate(unit string, now time.Time) error {
 	tasks := slices.DeleteFunc(slices.Clone(p.requested), func(t *task) bool { return !t.awaitsUpdate() })
 	for _, t := range tasks {
@@ -96,7 +99,8 @@ func (p *Participant) ReportWarning(warning string) {
 	}
 }
 
-// ReportOnStandby adds an elected service that the canary has not taken over to the report of its last update.
+// ReportOnStandby notes in the report of the last update that the canary has not taken over an elected service, and so has not
+// tried its new version. An elected service runs on one machine at a time, and the others stand by.
 func (p *Participant) ReportOnStandby(service string) {
 	findings := &p.lastUpdate().Progress.Update.Findings
 	all := rollout.PackagesOf(slices.Concat(findings.OnStandby.First, []string{service}))
@@ -153,14 +157,14 @@ func (p *Participant) RequestRebootAfterUpdate() bool {
 	return len(succeeded) > 0
 }
 
-// trackUpdate is trackReboot for an update. No boot replaces that.
+// trackUpdate is trackReboot for an update. Unlike a reboot, an update is not made needless by a boot for another reason.
 func (p *Participant) trackUpdate(ctx context.Context, t *task, now time.Time) {
 	if t.hasRelapsed() && !t.awaitsUpdate() {
 		p.trackRelapse(t, now)
 		return
 	}
 
-	// A reboot settles what the update has left open.
+	// After a reboot, no service runs old code any longer, and the update needs no further reboot.
 	u := &t.Progress.Update
 	if t.awaitsUpdate() {
 		t.BootID = p.BootID
@@ -176,7 +180,7 @@ func (p *Participant) trackUpdate(ctx context.Context, t *task, now time.Time) {
 		u.Result = rollout.UpdateSucceeded
 	}
 
-	// A machine that has put off its reboot is on trial too.
+	// A machine whose reboot is still to come already runs the new packages. So it holds the rollout back while it is unhealthy.
 	if !t.hasRelapsed() {
 		isBroken := u.Result == rollout.UpdateNeedsReboot && p.Journal.IsUnhealthy()
 		t.Progress.HoldsBack = isBroken && t.Target.Skipped == nil
@@ -195,8 +199,9 @@ func (p *Participant) trackUpdate(ctx context.Context, t *task, now time.Time) {
 	}
 }
 
-// sharePackages precedes the report of an update. It finds the new versions that no earlier stage has run. A machine that is done
-// tells later stages what it runs. If it cannot, they go on as if they had no canary.
+// sharePackages runs before the report of an update. It finds the new versions that no earlier stage has run. A machine that is
+// done also tells later stages which versions it runs. If it cannot list them, or the store is full, those stages go on as if they
+// had no canary.
 func (p *Participant) sharePackages(ctx context.Context, t *task) error {
 	if len(t.NewPackages) > 0 {
 		untried, err := p.findUntried(ctx, t, t.NewPackages)
@@ -222,8 +227,9 @@ func (p *Participant) sharePackages(ctx context.Context, t *task) error {
 	return nil
 }
 
-// share stores the packages of a machine that is done. Later stages wait only for a machine with a shipped unit, because no
-// other can tell what another update would install.
+// share stores the packages of a machine that is done. AddTried only informs the reports of later stages. AddVersions also makes
+// those stages wait if they have newer versions. So it is only for a machine whose update unit can prepare, as the units shipped
+// with locksmith can: no other machine could search for a newer version.
 func (p *Participant) share(ctx context.Context, t *task, installed []string) error {
 	return p.InStore(coordv1.WithReserve(ctx), func(ctx context.Context) error {
 		if err := p.openInbox().AddTried(ctx, &t.Assignment, installed); err != nil {

@@ -7,18 +7,20 @@ import (
 	"github.com/coordd/coordd/locksmith/rollout"
 )
 
-// A change of a rollout reaches all machines of the group in the same moment. Thousands must not all read it then. So a machine
-// that loses nothing by late news leaves the read to its agent's next full poll. In any case it reads the store before it acts.
+// This file watches the store for changes of the group's rollouts. A change reaches all machines in the same moment, and thousands
+// must not all read it then. So a machine that loses nothing by late news defers the read to its agent's next full poll, which
+// comes once a minute. In any case, it reads the store before it acts.
 
-// deferral says which changes wait for that poll. The agent's goroutine shares it with that of the watch.
+// deferral says which changes wait for the next full poll. The agent's goroutine shares it with that of the watch.
 type deferral struct {
-	sortKey      atomic.Pointer[string] // the start of a rollout whose front ends before this key; nil: no start
-	otherChanges atomic.Bool
-	hasNews      atomic.Bool // a change has been deferred since the last read
+	sortKey      atomic.Pointer[string] // the machine's place in the order of a rollout; nil: no start is deferred
+	otherChanges atomic.Bool            // changes other than the start of a rollout are deferred
+	hasNews      atomic.Bool            // a change has been deferred since the last read
 }
 
-// Watch starts or stops the watch of the inbox. After an outage, the machine's report comes first. Call it before each step.
-// mayDefer says that the machine only waits, and that its agent's polls find each change within a minute.
+// Watch starts or stops the watch of the inbox. Call it before each step. The watch stays off while the store is unreachable, so
+// that the machine's report comes first afterwards. mayDefer says that the machine only waits, and that its agent's polls find each
+// change within a minute.
 func (p *Participant) Watch(ctx context.Context, mayDefer bool) {
 	if !p.Follows() || p.Group.IsCutOff() {
 		p.unwatch()
@@ -44,7 +46,8 @@ func (p *Participant) Watch(ctx context.Context, mayDefer bool) {
 // HasDeferred reports whether a change waits for the next full poll. The quicker polls must pass over it.
 func (p *Participant) HasDeferred() bool { return p.deferral.hasNews.Load() }
 
-// onChange wakes the agent, unless the change can wait. For front, see [rollout.Inbox.Watch].
+// onChange wakes the agent, unless the change can wait. If a rollout has started, front is the sort key up to which machines go
+// first. A machine with a greater key can wait. See [rollout.Inbox.Watch].
 func (p *Participant) onChange(front string) {
 	canWait := p.deferral.otherChanges.Load()
 	if front != "" { // a rollout has started

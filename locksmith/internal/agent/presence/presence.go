@@ -21,18 +21,18 @@ const SessionTTLSeconds = 60
 // Presence is the session of one agent in its group.
 type Presence struct {
 	*setup.Setup
-	Waiter slots.Waiter
-	Member string // name of the store's member on this machine, "" if there is none
+	Waiter slots.Waiter // has the session, the status and the place in the queue
+	Member string       // name of the store's member on this machine, "" if there is none
 
 	ChecksGroupName bool   // see [slots.Group.CheckName]
 	GroupNote       string // tells operators why the name of the group may be wrong
 
-	acceptedGroup *slots.Group     // whose name has passed the check; nil: none yet
+	acceptedGroup *slots.Group     // the group whose name has passed the check; nil: none yet
 	reportedAt    time.Time        // when the store last confirmed the status
-	polled        continuity.Stamp // of its keys at the last poll; unknown if the agent has written them since
+	polled        continuity.Stamp // identifies the machine's keys at the last poll; unknown if the agent has written them since
 	memberAt      time.Time        // when the store last confirmed Member
 
-	looksHealthy bool // by the status that the store has
+	looksHealthy bool // the status in the store says that the machine is healthy
 }
 
 // Join prepares a session in the current group. foreign is [slots.Waiter.Foreign].
@@ -64,7 +64,8 @@ func (p *Presence) FindMember(ctx context.Context, now time.Time) error {
 	return p.findMember(ctx, now, max(setup.StoreTimeout, p.Settings.Blockers.Timeout))
 }
 
-// findMember does not use InStore: with machine.store_member it may ask nobody.
+// findMember updates Member. It does not use InStore, because with the setting machine.store_member it may not ask the store at
+// all.
 func (p *Presence) findMember(ctx context.Context, now time.Time, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -81,8 +82,8 @@ func (p *Presence) DoubtMember() { p.memberAt = time.Time{} }
 // ReportPoll is how often the agent compares a status that has not changed with the store, which may have been restored.
 const ReportPoll = time.Minute
 
-// NotePoll takes the stamp of the machine's keys from a poll. If they have not changed since the last comparison, that saves
-// the next one. Otherwise the next report compares.
+// NotePoll takes the stamp of the machine's keys from the agent's periodic poll of the store. A stamp changes whenever its keys do.
+// If it is unchanged, Report need not compare the status with the store. Otherwise the next Report does.
 func (p *Presence) NotePoll(keys continuity.Stamp, now time.Time) {
 	p.reportedAt = time.Time{}
 	if keys.Matches(p.polled) {
@@ -120,8 +121,9 @@ func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (e
 	return errors.Join(err, reportErr)
 }
 
-// ReportUnhealthy is Report for an unhealthy machine without a slot. That machine must not look healthy, even in a full store. If
-// the store has no reserve for the status, the machine gives up its old status, and then counts as silent.
+// ReportUnhealthy is Report for an unhealthy machine without a slot. That machine must not look healthy, even in a full store, so
+// it may use the space that the store keeps in reserve. If that is used up too, the machine ends its session, which removes the old
+// status.
 func (p *Presence) ReportUnhealthy(ctx context.Context, s slots.Status, now time.Time) error {
 	if !p.looksHealthy {
 		return p.Report(ctx, s, now)

@@ -29,7 +29,7 @@ import (
 type gracePeriod struct {
 	until  time.Time     // when the machine may reboot; zero: nobody was warned
 	remind time.Time     // when the next warning is due
-	warned []bus.Session // that existed at a warning
+	warned []bus.Session // the sessions that existed at the last warning
 }
 
 // Limits of the text that says who is logged in.

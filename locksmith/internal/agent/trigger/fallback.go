@@ -40,7 +40,7 @@ func (q *Requests) hasOutlastedBoot() bool {
 	return answer.Why != "" && answer.BootID != q.BootID && !answer.IsSpent
 }
 
-// CheckFallback is a health check. It fails while the sentinel command asks for the reboot that has happened.
+// CheckFallback is a health check. It fails while the sentinel command still gives the answer for which the machine has rebooted.
 func (q *Requests) CheckFallback(ctx context.Context) error {
 	if !q.hasOutlastedBoot() {
 		return nil

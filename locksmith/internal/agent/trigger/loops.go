@@ -44,11 +44,12 @@ func (u *undoneDrains) refuses() string {
 		"let the blocker accept a drained machine, then touch the sentinel file or restart locksmithd", u.count, u.why)
 }
 
-// handledRequests does not recognize a request that a program makes again at each boot, or whose text changes. The agent may also
-// fail to see that the machine has booted. So the agent counts its reboots in a file, which a restart does not reset.
+// These limit the reboots in a row. The memory in handled.go does not recognize a request that a program makes again at each boot,
+// or whose text changes. The agent may also fail to see that the machine has booted. So the agent counts its reboots in a file,
+// which a restart does not reset.
 const (
 	MaxRebootsInARow = 5
-	QuietPeriod      = 15 * time.Minute // without a request; it ends a row
+	QuietPeriod      = 15 * time.Minute // after this time without a request, the count starts again
 )
 
 // Refusal returns why the agent does not try again for the current requests, or nothing.

@@ -30,7 +30,7 @@ type Requests struct {
 	Since        time.Time // when that request began
 	IsDecided    bool      // Wanted is known: the triggers have answered, or the machine has rebooted
 	IsForRollout bool      // a rollout is among the requests
-	IsOwn        bool      // a trigger is among them, and its request is not spent
+	IsOwn        bool      // a trigger of the machine is among them, and its request is not spent
 
 	reasons string          // of the requests, joined by "; "
 	handled handledRequests // see handled.go

@@ -24,7 +24,8 @@ import (
 // A canary hands its elected services to other machines before its update, and comes back as their standby. Its soak would then never
 // run their new version. So [Updater.TakeOver] moves them back to the canary, or reports to the rollout that they are untried.
 
-// FailHandover stops the rollout, because an elected service has failed on the machine that has taken it over.
+// FailHandover stops the rollout, because this machine has handed over an elected service, and the service has failed on its new
+// leader.
 func (u *Updater) FailHandover(ctx context.Context, why reason.Reason, now time.Time) {
 	u.noteBaseline(ctx) // a retry compares its packages with these, as after a relapse
 	u.Participant.HoldBack(now)
@@ -32,6 +33,7 @@ func (u *Updater) FailHandover(ctx context.Context, why reason.Reason, now time.
 }
 
 // checkElected fails if an elected service fails on this machine, or has done so on a canary and has yet to pass a soak there.
+// Candidates.Shared lists the elected services that this machine shares with other machines.
 func (u *Updater) checkElected(ctx context.Context, since time.Time) error {
 	var failure error
 	for _, s := range u.Candidates.Shared(ctx) {
@@ -113,7 +115,8 @@ func (u *Updater) handBack(ctx context.Context, s handover.Service) {
 	u.Warn("cannot hand back an elected service", u.Candidates.HandOn(ctx, s.Unit))
 }
 
-// suspects returns the statuses of the suspects. A service stays one through further updates, because they may not fix it.
+// suspects returns the statuses of the suspects. A service stays a suspect through further updates, because they may not fix it.
+// Despite its name, [journal.Journal.Packages] reads any of the journal's lists, and this one has the names of services.
 func (u *Updater) suspects(ctx context.Context) []handover.Service {
 	names := u.Journal.Packages(journal.Suspect)
 	if len(names) == 0 {
@@ -175,6 +178,7 @@ func (u *Updater) TakeOver(ctx context.Context) (hasMoved bool, wait reason.List
 		if slices.Contains(u.Journal.TakenOver, s.Name) {
 			continue
 		}
+		// The terms themselves are not needed: reading them brings u.Canary.Soak up to date.
 		if _, err := u.Canary.ReadTerms(ctx); err != nil {
 			return false, nil, err
 		}
@@ -250,8 +254,8 @@ func (u *Updater) isLedByUpdatedCanary(ctx context.Context, s handover.Service) 
 	return isUpdated
 }
 
-// hasUntriedServices reports whether a canary with a soak has packages with which it has not taken over its elected services,
-// as after an upgrade by hand, a cancelled rollout or a refused move.
+// hasUntriedServices reports whether a canary with a soak has yet to run its elected services with the packages that are installed
+// now. That happens after an upgrade by hand, a cancelled rollout or a refused move.
 func (u *Updater) hasUntriedServices(ctx context.Context) bool {
 	hasNoSoak := u.Canary.KnowsSoak() && u.Canary.Soak == 0
 	if len(u.Candidates.Shared(ctx)) == 0 || hasNoSoak {

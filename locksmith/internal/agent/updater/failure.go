@@ -151,7 +151,8 @@ func (u *Updater) ReviewSoak(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	if !isHealthy {
-		defer func() { u.Canary.ForgetUnlessNeeded(u.IsOnTrial(now)) }() // the rollout may turn out to be over
+		// Relapse may find that the rollout is over. Then nobody may need to know that the machine is unhealthy.
+		defer func() { u.Canary.ForgetUnlessNeeded(u.IsOnTrial(now)) }()
 		return u.Participant.Relapse(ctx, participant.Cause{IsAfterSoak: !u.mustRunDaemons(now)}, now)
 	}
 

@@ -142,7 +142,7 @@ func (u *Updater) startUnit(ctx context.Context, unit string, now time.Time) err
 		return err
 	}
 
-	// The start goes ahead even if the agent is stopping: the next agent would find no result.
+	// Start the unit even if the agent is stopping. The journal says that it runs, so the next agent expects a result.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setup.StoreTimeout)
 	defer cancel()
 	return u.Machine.StartUpdate(ctx, unit)
@@ -207,7 +207,7 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	record.IsRunning = false
 	record.Installed = rollout.PackagesOf(installed).String()
 
-	// Our own units leave a report. An operator's unit does not.
+	// The units that are shipped with locksmith leave a report. An operator's own unit does not.
 	var findings rollout.Findings
 	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
 		record.Cause = line.Of(report.Error, maxError)

@@ -38,7 +38,7 @@ const (
 )
 
 const (
-	callTimeout   = time.Minute // of the calls to systemd in one step of the agent
+	callTimeout   = time.Minute // the limit for the calls to systemd in one step of the agent
 	minRetryDelay = 5 * time.Second
 	maxRetryDelay = 5 * time.Minute
 	maxError      = 500 // bytes of the package manager's error
@@ -57,13 +57,13 @@ type preparation struct {
 	unit      string
 
 	phase     preparePhase
-	startAt   time.Time // of the phase's step
+	startAt   time.Time // when the step of the phase may start
 	isRunning bool      // the phase's step was started, and has not been seen to end
 
 	failure    string // why the last step has failed
 	retryDelay time.Duration
 
-	plan         pkgmanager.Report // of the last download that has succeeded
+	plan         pkgmanager.Report // the report of the last download that has succeeded
 	downloadedAt time.Time
 	skipsRecheck bool // a recheck has timed out, and further ones could keep the machine from ever updating
 }
@@ -246,7 +246,7 @@ func (u *Updater) retryLater(failure string, now time.Time) {
 	p.retryDelay = min(max(2*p.retryDelay, minRetryDelay), maxRetryDelay)
 	delay := p.retryDelay - rand.N(p.retryDelay/2)
 
-	if p.phase == rechecking { // the machine does not wait with its slot
+	if p.phase == rechecking { // the machine must not keep its slot while it waits for the retry
 		p.phase = downloading
 	}
 	p.enter(p.phase, now.Add(delay))

@@ -23,8 +23,8 @@ const retirePoll = time.Minute
 
 func (u *Updater) daemons() daemons.Machine { return u.Journal.DaemonHost() }
 
-// record lists the daemons for the next update. A canary also answers for those that ran in earlier updates, so that a daemon
-// cannot escape the check by being down already.
+// record lists the daemons for the next update. On a canary, or a machine that updates again, the list also has those that ran in
+// earlier updates, so that a daemon cannot escape the check by being down already.
 func (u *Updater) record(ctx context.Context, now time.Time) (daemons.List, error) {
 	machine := u.daemons()
 	if next := u.Participant.NextUpdate(now); next.IsCanary || next.IsRepeat {
@@ -129,7 +129,7 @@ func (u *Updater) recordIfAllPass(ctx context.Context, now time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	// First those that have not passed the previous update, and then those of this one.
+	// Check the daemons that have not passed the previous update, and then those of this one.
 	verdict, err := u.daemons().Review(ctx, u.Journal.Daemons(), now)
 	if err != nil || len(verdict.Failing()) > 0 {
 		return false
@@ -283,7 +283,8 @@ func (u *Updater) mustRunDaemons(now time.Time) bool {
 		return true
 	}
 
-	// A cancelled rollout has no soak, but the next rollout must know what the update has broken.
+	// isSoaking ends when a rollout is cancelled. isRecent keeps the check going for the soak time even then, because the next
+	// rollout must know what the update has broken.
 	isRecent := !u.Journal.LastUpdate.HasFailed && now.Sub(u.Journal.Updated) < u.Canary.Soak
 	isSoaking := now.Sub(u.Participant.SoakingSince(now)) < u.Canary.Soak
 	return isRecent || isSoaking

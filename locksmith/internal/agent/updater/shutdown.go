@@ -9,8 +9,9 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
-// Some units end with "shutdown -r +1". The machine is healthy until then, and would go down after it has passed its slot on.
-// So a shutdown that was scheduled while the unit ran is a failing check, until the boot or until somebody cancels it.
+// Some update units end with "shutdown -r +1". The machine looks healthy during that minute, so it would release its slot and then
+// go down without one. A shutdown that was scheduled while the unit ran therefore counts as a failing health check, until the
+// machine has booted or somebody cancels the shutdown.
 
 // earlierShutdown returns the time of a shutdown that is scheduled already when an update begins, and so is not that update's doing.
 // The result is for [journal.Update.EarlierShutdown].
@@ -35,7 +36,7 @@ func (u *Updater) findShutdown(ctx context.Context) error {
 	defer cancel()
 
 	at, err := u.Machine.ScheduledShutdown(ctx)
-	hasLogind := u.Journal.Placeholder == u.BootID || u.Journal.Update.MayShutDown // it has answered in this boot
+	hasLogind := u.Journal.Placeholder == u.BootID || u.Journal.Update.MayShutDown // logind has answered in this boot
 	switch {
 	case err != nil && hasLogind:
 		return fmt.Errorf("cannot find out whether the update has scheduled a shutdown: %w", err)
