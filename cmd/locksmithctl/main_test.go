@@ -32,8 +32,14 @@ func TestScripts(t *testing.T) { runScripts(t, "testdata/*.txtar", coorddtest.St
 // TestScriptsAlone runs the scripts that need a separate store.
 func TestScriptsAlone(t *testing.T) {
 	testenv.Long(t)
-	for _, name := range []string{"agent", "claimids", "claims", "damage", "dryrun", "forget", "full", "groups", "hosts", "member", "missing", "pausecluster", "pausetwice", "reasons", "restartlock", "rollout", "schedule", "stops", "typed", "update"} {
-		t.Run(name, func(t *testing.T) { runScripts(t, "testdata/alone/"+name+".txtar", coorddtest.Start(t)) })
+	files, err := filepath.Glob("testdata/alone/*.txtar")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("found %d scripts, %v", len(files), err)
+	}
+
+	for _, file := range files {
+		name := strings.TrimSuffix(filepath.Base(file), ".txtar")
+		t.Run(name, func(t *testing.T) { runScripts(t, file, coorddtest.Start(t)) })
 	}
 }
 
