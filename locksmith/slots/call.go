@@ -37,8 +37,9 @@ func (m *monitor) calls(s *Snapshot) (due []monitorWrite) {
 		c := m.callers[name]
 		if c == nil {
 			c = &caller{group: m.fleet.sibling(name), lastCall: now}
-			// This counts as a first read of the group. So the holders that exist already are timed from this moment, and a wrong
-			// clock on the monitor's machine cannot make them look dead.
+			// noteReturns is called for its side effect: it makes now the time of the last read, without noting the holders. The call
+			// of correct below then finds their timestamps new but older than that read, and replaces them with now. So the holders
+			// that exist already are timed from this moment, and a wrong clock on the monitor's machine cannot make them look dead.
 			c.group.skew.noteReturns(view, now)
 		}
 		callers[name] = c

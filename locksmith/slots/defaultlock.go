@@ -130,6 +130,9 @@ func (l *loader) locateLocks(t *operation, s *Snapshot) error {
 			return err
 		}
 	}
+
+	// The result must not be nil, even if nothing was found. To attachListings, nil means that the entries were not read here, and it
+	// then searches the snapshot's list instead.
 	s.lockedMachines = append([]Machine{}, found...)
 
 	var asking []*Request

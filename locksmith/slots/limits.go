@@ -98,8 +98,16 @@ func (h *hearing) checkZones(terms namedTerms, down *usage, what string) {
 }
 
 // judgeRoom checks that the limits still leave room for a machine that has its slot: see [Slot.CheckLimits]. severity is how broken
-// the machine is by its own health checks. The slot itself does not count, nor do the holders that yield to it, nor the unhealthy
-// machines that it need not wait for.
+// the machine is by its own health checks: from MayServe (they pass, or have only just begun to fail) to Down (all services are down).
+//
+// These do not count against the limits:
+//
+//   - The slot itself.
+//   - A holder that yields to it, which is a FleetLock client that has a slot but has long been refused: see [Record.YieldsTo].
+//     Otherwise two holders that leave no room for each other, as after a limit was lowered from 2 to 1, would both wait forever.
+//   - If this machine's checks keep failing, another machine whose checks keep failing too, and which is no more broken: see
+//     [Obstacle.isPassedBy]. The reboot may repair this machine, and takes nothing more out of service.
+//   - If this machine is Down, every machine without a slot.
 func (f *Facts) judgeRoom(slot *Record, severity health.Verdict, now time.Time) Verdict {
 	doesNotCount := func(o *Obstacle) bool {
 		if o.Slot != nil {
@@ -115,7 +123,9 @@ func (f *Facts) judgeRoom(slot *Record, severity health.Verdict, now time.Time) 
 	mayServe := severity != health.Down && slices.ContainsFunc(turns.down.slots[slot.ID], hasFailed)
 	isRepair := turns.down.isRepair(&slot.Request) && !mayServe
 
+	// hear picks counts that leave out unhealthy machines by the severity in this machine's stored status, which may be out of date.
+	// doesNotCount has already left them out by the current severity, so the counts of turns replace those.
 	h := turns.hear(&slot.Request, isRepair)
-	h.counts = turns.down // and not the view for the severity in its status: doesNotCount has applied the current one
-	return h.apply(recount)
+	h.counts = turns.down
+	return h.apply(recount) // the occasion recount selects only two rules: checkLimits and checkGap
 }

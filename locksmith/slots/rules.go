@@ -243,7 +243,9 @@ func (h *hearing) checkQueue() {
 		return
 	}
 
-	// The refusal names the machines ahead. It covers the same requests further back as the limit that they would reach.
+	// The refusal names the machines ahead. limit is the refusal that this request would get once they have their slots. Its fields
+	// stopsQueue and alsoRefuses say which requests further back it would refuse too: all of them, or those that the function selects.
+	// They are copied, so that [Turns.Admit] can skip those requests.
 	refused, limit := refuse(RefusedQueue, "next is %s", h.going.names), afterThem.verdict[0]
 	refused.WaitsFor, refused.stopsQueue, refused.alsoRefuses = h.going.machines, limit.stopsQueue, limit.alsoRefuses
 	h.add(refused)

@@ -38,6 +38,8 @@ func (a *Agent) owns(r *slots.Record) bool {
 		return true
 	case r.Claim != "":
 		return r.Claim == a.journal.Claim || slices.Contains(a.journal.Claims, r.Claim)
+	// a.journal.Boots has the boot ids in the agent's own journal. a.Boots has those that other programs have saved in the default
+	// state directory, which need not be the agent's.
 	case r.BootID != "" && slices.Contains(slices.Concat(a.journal.Boots, a.Boots), r.BootID):
 		return true
 	}
@@ -77,12 +79,17 @@ func (a *Agent) compare(r *slots.Record) (do action, why string) {
 		why = fmt.Sprintf("%s holds the slot of this machine: %s", r.TakenBy, r.Reason)
 	case !a.owns(r):
 		why = fmt.Sprintf("%s has the same machine id and holds a slot (a cloned machine needs its own /etc/machine-id): %s", r.Name(), r.Reason)
-	case r.StayedUp && isAgentRestart: // the last agent was undoing a drain
+	// StayedUp says that the machine was drained for a reboot which was then called off. Such a slot has the phase Verifying although
+	// there was no boot. The previous agent was undoing the drain, and this one continues that.
+	case r.StayedUp && isAgentRestart:
 		return resume, "only the agent was restarted"
 	case isBack, !sameBoot:
 		return verifyAndRelease, "the machine has booted"
-	case r.ByCommand && a.state != Starting, // locksmithctl reboot may be running; it calls the agent if it needs it
-		r.Claim == "" && !a.state.isOneOf(Starting, Queued): // that of an earlier release
+	// 'locksmithctl reboot' has taken the slot and may still be running. It calls the agent if it needs it. The command of an earlier
+	// release does not set ByCommand, and is recognized by the missing claim. But an agent that cannot save a claim asks without one
+	// too, so in the state Queued such a slot may be the grant of the agent's own request.
+	case r.ByCommand && a.state != Starting,
+		r.Claim == "" && !a.state.isOneOf(Starting, Queued):
 		why = fmt.Sprintf("another program has taken the slot of this machine: %s", r.Reason)
 	default:
 		return resume, "only the agent was restarted"
@@ -109,7 +116,9 @@ func (a *Agent) find(ctx context.Context) (own *slots.Slot, do action, why strin
 	for _, slot := range found {
 		r := &slot.Record
 		isInGroup := r.Group == a.Group.Name()
-		mayHaveMoved := r.TakenBy == slots.TakenByAgent && r.Hostname != "" // the machine may have changed its group since
+		// A slot in another group may be from before the machine moved to this group. It counts only if an agent took it, and if it
+		// has a host name. Without one, owns could accept a clone's slot by the machine id alone.
+		mayHaveMoved := r.TakenBy == slots.TakenByAgent && r.Hostname != ""
 		action, because := a.compare(r)
 		isOwn := action == resume || action == verifyAndRelease
 		if isOwn && (isInGroup || mayHaveMoved) {
@@ -139,7 +148,8 @@ func (a *Agent) reconcile(ctx context.Context, now time.Time) (moved bool, err e
 	a.notice.EndPlaceholder(ctx, now) // an earlier agent may have left one
 	a.notice.CheckScheduledShutdown(ctx)
 
-	// A machine that had no slot and is not drained need not ask again while the polls succeed.
+	// A machine that had no slot and is not drained need not ask again while the agent's regular polls of the store succeed, because
+	// a poll that sees the slot's key change calls expireComparison (poll.go). last.slot is known if the last poll got an answer.
 	isSettled := a.hasNoSlot && a.poller.last.slot.IsKnown() && !a.journal.IsDrained()
 	if a.Group == nil || isSettled {
 		return false, nil
@@ -187,7 +197,8 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 		return err
 	}
 
-	// The new slot says what the lost one said.
+	// The new slot says what the lost one said. StayedUp is set if the reboot was called off after the drain, and Undone is when that
+	// happened. The journal has kept that time in Outage, its note of the present drain.
 	r := a.recordWithoutSlot("a restore of the store has lost its slot")
 	r.StayedUp = a.pipeline.IsUndone()
 	if a.state == Installing {
@@ -196,6 +207,7 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 	if r.StayedUp {
 		r.Undone = a.journal.Outage.Undone
 	}
+	// A failure is recorded again too. isOverdue means that the machine did not become healthy in time after the reboot was called off.
 	if isOverdue := r.StayedUp && a.aborted.isOverdue; isOverdue || a.state == Failed {
 		r.Failed = a.why.String()
 	}
@@ -205,7 +217,9 @@ func (a *Agent) unlessRestored(ctx context.Context, err error, now time.Time) er
 			return err
 		}
 
-		// The store may have an older slot under this ID, which need not be this machine's.
+		// If the restored store has an older slot under this ID, Regain returns that one, and it need not be this machine's. So compare.
+		// A slot that Regain has created has the phase Verifying, for which compare answers verifyAndRelease. During an installation
+		// it has the phase Updating, and the answer is resume.
 		do, _ := a.compare(&a.slot().Record)
 		resumesUpdate := do == resume && a.state == Installing
 		if do != verifyAndRelease && !resumesUpdate {

@@ -144,8 +144,8 @@ func (m *Machine) note(text string) {
 	}
 }
 
-// IsBound reports whether the machine waits for a rollout: one that is scheduled or paused, a large one whose machines join the queue
-// one after another (staggered), or one that nobody has started yet.
+// IsBound reports whether the machine waits for a rollout: one that is scheduled or paused, one that has expired while it was paused
+// and is not cancelled, a large one whose machines join the queue one after another (staggered), or one that nobody has started yet.
 func (m *Machine) IsBound() bool {
 	return m.Reasons.Has(reason.RolloutScheduled, reason.RolloutStaggered, reason.RolloutPaused, reason.RolloutExpired, reason.AwaitsRollout)
 }

@@ -66,12 +66,13 @@ func whoMayGo(s *slots.Snapshot, now time.Time) (names []string) {
 // AwaitedByLaterStages returns the machines that the last stage of the group waits for when it asks for a reboot. facts are
 // those of the group, and the caller may have changed them.
 func (p *Plan) AwaitedByLaterStages(facts *slots.Facts, now time.Time) machine.Index[bool] {
-	// Make up a request of the last stage that is as old as the oldest waiting one, and see whom the rule of stages makes it wait
-	// for.
+	// Make up a request of the last stage, and see whom the rules of the stages make it wait for. It is as old as the oldest waiting
+	// request, because an older request waits for more machines: a canary that does not respond holds it back only if that canary's
+	// last reboot or update came after the request, or less than one soak time before it.
 	want := slots.Request{Group: p.Group, Since: now}
 	for _, m := range p.Machines {
 		want.Stage = max(want.Stage, m.Stage)
-		if m.Standing == Waits && m.Request.Since.Before(want.Since) { // an earlier request waits for the soak of more machines
+		if m.Standing == Waits && m.Request.Since.Before(want.Since) {
 			want.Since = m.Request.Since
 		}
 	}

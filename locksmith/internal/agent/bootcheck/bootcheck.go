@@ -7,6 +7,9 @@
 //	Record ──► handover ──► Keep ──► drain ──► reboot ──► undrain ──► Check, again and again ──► End
 //	Refresh ──► a crash, or a reboot by hand ──► Adopt ──► Check, again and again ──► End
 //
+// The second way is for a machine in service, with no reboot planned. Its list is marked InService, and is not checked until the agent
+// of the next boot adopts it.
+//
 // A drain that is undone without a reboot is checked too, because its hooks may have stopped a daemon that only a boot starts.
 //
 // A list belongs to one slot, and stores that slot's fence: the number that identifies its grant. So the list outlasts further reboots,
@@ -72,7 +75,11 @@ func (d *Daemons) Record(ctx context.Context, now time.Time) (journal.RebootList
 	return list, err
 }
 
-// record lists the daemons that run now. As Missed, it adds those of the saved list that are down now, but still worked after since.
+// record lists the daemons that run now, and keeps those of earlier on the list.
+//
+// It also fills the field Missed with daemons that are down now, but that the next boot must start, such as one that an operator has
+// stopped for maintenance. They come from the saved list, for which AfterBoot returns both its daemons and its own Missed. A daemon
+// qualifies if it is still enabled, and was last recorded as working at the time since or later. A zero since sets no limit.
 func (d *Daemons) record(ctx context.Context, earlier daemons.List, since, now time.Time) (list journal.RebootList, err error) {
 	list.BootID = d.BootID
 	if list.Daemons, err = d.Journal.DaemonHost().Record(ctx, earlier, now); err != nil {
@@ -144,7 +151,10 @@ func (d *Daemons) IsUnchecked() bool {
 	case list.BootID != d.Journal.BootBefore(d.BootID): // a boot in between has checked it
 		return false
 	}
-	// The list's slot may have ended while the machine was down, as by the policy's release-after. Nobody has seen the result then.
+
+	// The list was made for a slot, in the previous boot. If this is the first agent of this boot (IsFirst), nobody has seen the result,
+	// even if the slot has ended while the machine was down, as by the policy's release-after. For a later agent, the list is unchecked
+	// only while the machine has a slot: if the slot is gone, the machine has passed, or an operator's unlock has accepted the result.
 	return d.Journal.IsFirst || d.Slot() != nil
 }
 

@@ -17,6 +17,15 @@ import (
 //
 //	RecordDaemons ──► handover ──► KeepDaemons ──► drain ──► noteDrain ──► install ──► noteNewDaemons
 //	              ──► StartDaemons ──► undrain ──► CheckServices, until the soak is over ──► RetireDaemons
+//
+// Several conditions tell how far the last update has come. The first is from the journal. u.Participant, which takes part in the
+// rollouts for this machine, has the next three:
+//
+//   - IsUnverified: the update has begun, and the machine has not passed its checks since. The update may still run, or have failed.
+//   - AwaitsReboot: the update needs a reboot that has not happened.
+//   - AwaitsReturn: the update is installed, and its rollout still waits for the machine to reboot or to pass its checks.
+//   - MustRecover: the machine had passed its checks, but has relapsed, and its daemons must run again.
+//   - awaitsChecks combines IsUnverified and AwaitsReturn: the update is installed, and checks are still to come.
 
 // retirePoll is how often the agent looks at the daemons that have not passed their last update.
 const retirePoll = time.Minute
@@ -85,6 +94,8 @@ func (u *Updater) KeepDaemons(ctx context.Context, list daemons.List, recordedAt
 		return err
 	}
 
+	// hasRecoveredOnce says that the machine has recovered from a relapse of its last update, which makes crashPeriod longer in the
+	// next relapse. That must not count against the new update, so it is cleared here, unless the machine is in such a relapse.
 	u.hasRecoveredOnce = u.hasRecoveredOnce && u.Participant.HasRelapsed()
 	return u.Journal.SetDaemons(list)
 }
@@ -140,8 +151,10 @@ func (u *Updater) recordIfAllPass(ctx context.Context, now time.Time) bool {
 		return false
 	}
 
-	u.hasRecoveredOnce = false
+	u.hasRecoveredOnce = false // the relapses of the previous update do not count against this one
 	u.saveDaemons(list)
+
+	// This update has no drain. But a new list assumes that the drain stops its daemons, until noteDrain finds them still running.
 	u.noteDrain(ctx)
 	u.rememberDaemons()
 	return true
@@ -188,6 +201,9 @@ func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+
+	// After the soak, an operator may stop a daemon, so only failures and crashes count. checkAfterSoak looks for those among all
+	// daemons of the update, except the ones in its list argument.
 	if isSoakOver {
 		return u.checkAfterSoak(ctx, nil, since, now)
 	}
@@ -201,7 +217,8 @@ func (u *Updater) CheckServices(ctx context.Context, now time.Time) error {
 		return electedErr
 	}
 
-	// After a relapse, the list has only the daemons that had not passed. The others are still on trial.
+	// A relapse after the soak also leads here, because daemons must run again. The journal's list then has only those that have not
+	// passed, and checkDaemons has just judged them. The other daemons of the update are still on trial, so checkAfterSoak judges those.
 	return u.checkAfterSoak(ctx, u.Journal.Daemons(), since, now)
 }
 
@@ -220,8 +237,9 @@ func (u *Updater) checkDaemons(ctx context.Context, since, now time.Time) error 
 		return err
 	}
 
-	// A daemon that has only just started delays the return to service. Once the machine is back, whether it soaks or waits for
-	// the reboot of its update, a restart is no failure.
+	// A pending daemon has only just started, and may still crash. It delays a machine that is returning to service. Once the machine
+	// is back, a restart is no failure. That includes a machine that has passed its checks and serves until the reboot of its update,
+	// although awaitsChecks is true for it, because more checks follow that reboot.
 	awaitsReboot := !u.IsUnverified() && u.Participant.AwaitsReboot()
 	isReturning := u.awaitsChecks() && !awaitsReboot
 	if pending := verdict.Pending(); isReturning && len(pending) > 0 {
@@ -266,7 +284,7 @@ func (u *Updater) RetireDaemons(ctx context.Context, now time.Time) {
 }
 
 // awaitsChecks reports whether an update is installed, and the machine has yet to pass the checks after it or after its reboot.
-// An update that has failed is the operator's to judge.
+// It is false for an update that has failed, because an operator must judge that one.
 func (u *Updater) awaitsChecks() bool {
 	if u.IsUnverified() {
 		return !u.Journal.Update.IsRunning && !u.Journal.Update.HasFailed
@@ -274,7 +292,8 @@ func (u *Updater) awaitsChecks() bool {
 	return u.Participant.AwaitsReturn()
 }
 
-// mustRunDaemons reports whether every daemon of the list must run: while the last update is verified, soaks or has relapsed.
+// mustRunDaemons reports whether every daemon of the list must run. That is so while the installed update awaits its checks, during
+// its soak, and while the machine must recover from a relapse.
 func (u *Updater) mustRunDaemons(now time.Time) bool {
 	if u.IsUnverified() {
 		return u.awaitsChecks()
