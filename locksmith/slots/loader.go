@@ -39,21 +39,27 @@ func (l *loader) want() *Request { return &l.asking[0] }
 // uncompared returns a separate operation, for reads that must not become conditions of the commit of t.
 func (l *loader) uncompared(t *operation) *operation { return l.group.begin(t.ctx, t.what) }
 
-// readBase reads the terms of the cluster, of the group and of the request's home, the holders of all groups, the claims of
-// members, and which groups count their missing machines. The reads in also are made at the same revision.
-func (l *loader) readBase(t *operation, also ...clientv3.Op) (*Snapshot, error) {
-	g, home := l.group, l.want().Home
-	also = append(also, g.getClaims(),
-		clientv3.OpGet(g.prefix+missingPolicies, clientv3.WithPrefix()), clientv3.OpGet(g.prefix+ignoreMissing, clientv3.WithPrefix()))
-	if home != "" {
-		also = append(also, g.sibling(home).gets()...)
+// baseReads returns the reads with which every snapshot of a loader begins: the terms of the cluster, of the group and of the
+// request's home, the holders of all groups, the claims of members, and which groups count their missing machines.
+func (l *loader) baseReads() []clientv3.Op {
+	g := l.group
+	reads := slices.Concat(g.Fleet.gets(), g.gets(), []clientv3.Op{
+		clientv3.OpGet(g.allHolders(), clientv3.WithPrefix()), g.getClaims(),
+		clientv3.OpGet(g.prefix+missingPolicies, clientv3.WithPrefix()), clientv3.OpGet(g.prefix+ignoreMissing, clientv3.WithPrefix()),
+	})
+	if home := l.want().Home; home != "" {
+		reads = append(reads, g.sibling(home).gets()...)
 	}
+	return reads
+}
 
-	s, err := t.view(g.allHolders(), also...)
+// readBase makes the base reads and, at the same revision, those in also. It fails for damage that stops the request.
+func (l *loader) readBase(t *operation, also ...clientv3.Op) (*Snapshot, error) {
+	s, err := t.readSnapshot(append(l.baseReads(), also...)...)
 	if err != nil {
 		return nil, err
 	}
-	if damage := s.Stops(home); damage != nil {
+	if damage := s.Stops(l.want().Home); damage != nil {
 		return nil, t.wrap(damage)
 	}
 

@@ -28,6 +28,9 @@ type Limit struct {
 // Free returns how many further machines may go down.
 func (l Limit) Free() int { return max(0, l.Max-l.Taken) }
 
+// DependsOnZone reports whether a zone limit may keep some machines from the free slots.
+func (l Limit) DependsOnZone() bool { return l.PerZone > 0 || l.Zones > 0 }
+
 // String returns a text such as "1 of 2 slots taken in group web".
 func (l Limit) String() string {
 	if l.Group == "" {
@@ -173,8 +176,7 @@ func (s *Snapshot) state(group string, down []*Obstacle, limit Limit) *State {
 
 // OtherLimit describes the limit that applies, or returns "" if Available and Max say it all.
 func (s *State) OtherLimit() string {
-	hasZoneLimit := s.Limit.PerZone > 0 || s.Limit.Zones > 0
-	if s.Limit.Group == s.Group && !hasZoneLimit {
+	if s.Limit.Group == s.Group && !s.Limit.DependsOnZone() {
 		return ""
 	}
 	return s.Limit.String()
@@ -194,9 +196,8 @@ const maxQueueSummed = 100
 
 // State reads the group, linearizably. A holder of another group that cannot be read is no error.
 func (g *Group) State(ctx context.Context) (*State, error) {
-	t := g.begin(ctx, "read state")
-	found, revision, err := t.read(slices.Concat(
-		[]clientv3.Op{g.count(queues), clientv3.OpGet(g.allHolders(), clientv3.WithPrefix())}, g.Fleet.gets(), g.gets())...)
+	t, l := g.begin(ctx, "read state"), g.newLoader(Request{}, direct)
+	found, revision, err := t.read(slices.Insert(l.baseReads(), 0, g.count(queues))...)
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +209,6 @@ func (g *Group) State(ctx context.Context) (*State, error) {
 	}
 
 	// Load the rest of what a grant would count: the default locks of the group's machines, and those that are down without a slot.
-	l := g.newLoader(Request{}, direct)
 	if err := l.locateLocks(t, s); err != nil {
 		return nil, err
 	}
