@@ -186,6 +186,25 @@ func TestFullLimitsAreNamedOnce(t *testing.T) {
 	}
 }
 
+func TestZoneLimitIsNamedWhileMachinesWait(t *testing.T) {
+	db := &slots.GroupView{Machines: []slots.Machine{{ID: "silent", Group: "db"}}}
+	db.Policy = slots.Policy{Max: new(3), PerZone: 1}
+	limits := func() []slots.Limit {
+		o := &Overview{}
+		o.addGroup(plan.Of(&slots.Snapshot{Groups: map[string]*slots.GroupView{"db": db}}, "db", now), rollout.DefaultStuckAfter, now)
+		return o.Full
+	}
+	if got := limits(); len(got) > 0 {
+		t.Errorf("nobody waits, but the overview names %v", got)
+	}
+
+	db.Queue = []slots.Request{{ID: "waiting", Group: "db"}}
+	want := []slots.Limit{{Group: "db", Max: 3, Taken: 1, WithoutSlot: 1, PerZone: 1}}
+	if got := limits(); !slices.Equal(got, want) {
+		t.Errorf("the overview names %v, want %v", got, want)
+	}
+}
+
 func TestMachinesWithOneReasonShareARoot(t *testing.T) {
 	o := &Overview{}
 	o.addRollout(&report.Report{Problems: []report.Problem{

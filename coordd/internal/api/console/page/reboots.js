@@ -111,7 +111,9 @@ function limitText(plan) {
   const scope = isOwn ? "" : owner ? ` in the group ${label(owner)}` : " in the whole cluster";
   const used = isOwn || taken === 0 ? "" : `, and ${taken} ${taken === 1 ? "is" : "are"}`;
   const others = withoutSlot > 0 ? `${many(withoutSlot, "machine counts", "machines count")} as down without a slot. ` : "";
-  return ` At most ${many(max, "machine")} may be down at once${scope}${used}. ${others}`;
+  const perZone = plan.limit?.per_zone ? `At most ${many(plan.limit.per_zone, "machine")} may be down in one zone. ` : "";
+  const zones = plan.limit?.zones ? `Machines may be down in at most ${many(plan.limit.zones, "zone")}. ` : "";
+  return ` At most ${many(max, "machine")} may be down at once${scope}${used}. ${others}${perZone}${zones}`;
 }
 
 function summary(plan) {
