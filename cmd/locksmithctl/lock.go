@@ -60,7 +60,9 @@ func lock(r request) error {
 	}
 
 	r.warnIfEmpty()
-	r.warnOfStranger("unlock")
+	if slot.Record.ID == id { // otherwise it is the host name of a known machine
+		r.warnOfStranger("unlock")
+	}
 	if len(r.Args) == 0 {
 		fmt.Fprint(r.cmd.ErrOrStderr(), m.LockAdvice(slot))
 	}

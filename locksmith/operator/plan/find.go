@@ -117,8 +117,8 @@ func FindHeld(ctx context.Context, g *slots.Group, name string, now time.Time) (
 	return nil, nameError(name, found)
 }
 
-// IDOf returns the id of the group's machine with this id or host name. A name that no machine has is an id itself. It
-// returns a [*NameError] if several machines have the name.
+// IDOf returns the id of the group's machine with this id or host name. For the default group, it also looks in the others.
+// A name that no machine has is an id itself. IDOf returns a [*NameError] if several machines have the name.
 func IDOf(ctx context.Context, g *slots.Group, name string) (string, error) {
 	if _, isAlive, err := g.StatusOf(ctx, name); isAlive || err != nil {
 		return name, err
@@ -138,10 +138,28 @@ func IDOf(ctx context.Context, g *slots.Group, name string) (string, error) {
 		}
 	}
 
-	if len(ids) == 0 {
+	// A default lock counts in the group of its machine, but only if it has that machine's id.
+	if len(ids) == 0 && g.Name() == slots.DefaultGroup {
+		ids = listedIDs(snapshot, name)
+	}
+
+	if len(ids) == 0 || slices.Contains(ids, name) {
 		return name, nil
 	}
 	return onlyID(name, ids)
+}
+
+// listedIDs returns the ids of the machines with this id or host name in the lists of all groups, each once.
+func listedIDs(s *slots.Snapshot, name string) (ids []string) {
+	for _, g := range s.Groups {
+		for _, m := range g.Machines {
+			if isCalled(m.ID, m.Hostname, name) {
+				ids = append(ids, m.ID)
+			}
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // FindSlot finds the slot of a machine by its id or its host name, with or without the domain. It returns [slots.ErrNotHeld] if
