@@ -78,11 +78,15 @@ func (s *servers) comesBack(reboot func()) {
 	s.hasBooted(s.canary, boots+1)
 }
 
-// rebootWithOldFaults reboots a canary with daemons that were down before: one has crashed, and one was stopped. Neither comes back.
+// rebootWithOldFaults reboots a canary with daemons that have been down for long: one has crashed, and one was stopped. Neither comes back.
 func (s *servers) rebootWithOldFaults() {
 	const atd = "/usr/sbin/atd"
 	s.sh(s.canary, breakPrograms(java, atd)+"systemctl stop atd; systemctl kill --signal=KILL "+s.tomcat)
 	s.await(s.canary, "systemctl is-failed "+s.tomcat)
+
+	// A daemon stays on the agent's list for an hour or two after it last ran. A new list stands in for that time.
+	s.sh(s.canary, "systemctl stop locksmithd; rm "+rebootList+"; systemctl start locksmithd")
+	s.await(s.canary, `grep -q '"in_service":true' `+rebootList)
 	s.goodReboots()
 	s.sh(s.canary, "! systemctl is-active atd "+s.tomcat)
 
