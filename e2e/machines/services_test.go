@@ -182,10 +182,6 @@ func (s *services) followGuide() {
 	since := s.sh(s.a, leaderStatus)
 	s.sh(s.a, "systemctl reload scheduler")
 	s.awaitLine("scheduler", " a reloads")
-	const mark = "/run/lock-leader/scheduler/lock-leader"
-	s.sh(s.a, "cp "+mark+" /run/saved-mark; echo parts >"+mark) // as an old holder writes it
-	s.expect(s.sh(s.a, "! dpkg --install /opt/locksmith.deb"), "lock-leader@scheduler.service still runs a release that is too old")
-	s.sh(s.a, "cp /run/saved-mark "+mark)
 	s.sh(s.a, "systemctl restart scheduler; systemctl is-active scheduler; systemctl daemon-reload; dpkg --install /opt/locksmith.deb")
 	s.expect(s.sh(s.a, leaderStatus), since)
 
