@@ -90,7 +90,7 @@ func (s *Scope) ChangeMemberClaims(ctx context.Context, remove, add []MemberClai
 	for _, c := range add {
 		ops = append(ops, putJSON(s.prefix+c.path(), c))
 	}
-	return s.begin(ctx, "change the claims of members").change(func() ([]clientv3.Op, error) { return ops, nil })
+	return s.write(ctx, "change the claims of members", ops...)
 }
 
 // RequireMemberClaims sets whether every voter of the store needs a claim. If so, a machine must wait while it may be the one that
@@ -100,7 +100,7 @@ func (s *Scope) RequireMemberClaims(ctx context.Context, areRequired bool) error
 	if areRequired {
 		op = putJSON(s.prefix+claimsRequired, true)
 	}
-	return s.begin(ctx, "require claims").change(func() ([]clientv3.Op, error) { return []clientv3.Op{op}, nil })
+	return s.write(ctx, "require claims", op)
 }
 
 // MemberHolders reads the slots of all groups that take a voter of the store down.

@@ -99,7 +99,7 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 		return 0, err.Error(), nil
 	}
 	t := g.begin(ctx, "swap semaphore")
-	err = t.change(func() (ops []clientv3.Op, err error) {
+	err = t.changeAndTrim(func() (ops []clientv3.Op, err error) {
 		// An earlier commit got no answer, and may have taken place. Repeating the swap could undo later changes by others.
 		if t.ambiguous != nil {
 			return nil, t.ambiguous
@@ -138,10 +138,6 @@ func (s Semaphores) Swap(ctx context.Context, group string, index int64, value s
 	})
 	if err != nil || refusal != "" {
 		return 0, refusal, err
-	}
-	// The swap may have added events, so delete the oldest ones.
-	if t.wrote != 0 {
-		t.trim()
 	}
 	return cmp.Or(t.wrote, changed), "", nil
 }

@@ -90,6 +90,11 @@ func (t *operation) change(decide func() ([]clientv3.Op, error)) error {
 	}
 }
 
+// write commits ops that depend on no read.
+func (s *Scope) write(ctx context.Context, what string, ops ...clientv3.Op) error {
+	return s.begin(ctx, what).change(func() ([]clientv3.Op, error) { return ops, nil })
+}
+
 // commit sends writes until a member answers. Their conditions fail if an earlier attempt took place.
 func (t *operation) commit(ops []clientv3.Op) (*clientv3.TxnResponse, error) {
 	ctx := t.ctx
