@@ -153,7 +153,7 @@ func (m *Machine) prepareReboot(ctx context.Context, want *slots.Request) (hadSl
 		return true, fmt.Errorf("this machine has undone its drain and %w", ErrNotVerified)
 	case has.Updated && has.Phase == slots.Verifying:
 		return true, fmt.Errorf("this machine has run an update and %w", ErrNotVerified)
-	case has.Phase == slots.Back, has.Phase == slots.Verifying:
+	case has.IsReturning():
 		return true, fmt.Errorf("this machine has rebooted and %w", ErrNotVerified)
 	}
 	return true, nil

@@ -205,7 +205,7 @@ func (c *downCounts) isRepair(want *Request) bool {
 	}
 
 	return slices.ContainsFunc(c.slots[want.ID], func(own *Record) bool {
-		isOutOfService := own.isReturning() || own.Phase == Updating || own.Failed != ""
+		isOutOfService := own.IsReturning() || own.Phase == Updating || own.Failed != ""
 		return isOutOfService && own.Identity().Is(want.Identity())
 	})
 }

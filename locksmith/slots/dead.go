@@ -43,7 +43,7 @@ func (p *Policy) isDead(r Record, now time.Time) bool {
 // that is so while the machine checks its health after its return. Its agent would mistake the release of the slot for an
 // operator's order to accept the machine although it is broken.
 func (p *Policy) sparesLiveAgent(r Record) bool {
-	return p.DeadHolder == ReleaseIfAbsent || r.isReturning()
+	return p.DeadHolder == ReleaseIfAbsent || r.IsReturning()
 }
 
 // releaseDead returns the writes that release one dead slot of the group, or nil if there is none.

@@ -122,7 +122,7 @@ func (s *Scope) countFailure(terms Terms, r *Record, now time.Time) []clientv3.O
 func (s *Slot) Undo(ctx context.Context, note string) error {
 	return s.update(ctx, "undo the drain of", stopWrite, func(t *operation, r *Record) ([]clientv3.Op, error) {
 		switch {
-		case !r.isReturning(): // it is neither Back nor Verifying
+		case !r.IsReturning(): // it is neither Back nor Verifying
 			r.Phase, r.PhaseSince = Verifying, time.Now().UTC()
 		case !r.StayedUp:
 			return nil, t.wrap(fmt.Errorf("%w: it is %s after a reboot", ErrPhase, r.Phase))

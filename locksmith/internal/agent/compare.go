@@ -69,7 +69,7 @@ func (a *Agent) compare(r *slots.Record) (do action, why string) {
 	}
 
 	sameBoot := r.BootID == a.BootID
-	isBack := r.Phase == slots.Back || r.Phase == slots.Verifying
+	isBack := r.IsReturning()
 	byAgent := r.TakenBy == slots.TakenByAgent
 	hasRebooted := !sameBoot && r.Phase == slots.Rebooting
 	awaitsChecks := isBack || hasRebooted // then the agent releases the slot, whoever has taken it
