@@ -59,7 +59,7 @@ func (s *Snapshot) attachListings(requests []*Request) {
 
 	list := s.lockedMachines
 	if list == nil {
-		list = s.machines()
+		list = s.Machines()
 	}
 	byID := map[string][]Machine{}
 	for _, r := range locks {
@@ -181,7 +181,7 @@ func (t *operation) readEntriesOfAllGroups(ids []string) ([]Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return list.machines(), nil
+	return list.Machines(), nil
 }
 
 // readEntries returns the entries that some groups have for these machine IDs.
@@ -195,11 +195,11 @@ func (t *operation) readEntries(groups, ids []string) ([]Machine, error) {
 
 	list := newSnapshot(0)
 	err := t.readInto(list, reads...)
-	return list.machines(), err
+	return list.Machines(), err
 }
 
-// machines returns the entries of all groups.
-func (s *Snapshot) machines() (all []Machine) {
+// Machines returns the entries in the lists of all groups, in no particular order.
+func (s *Snapshot) Machines() (all []Machine) {
 	for _, g := range s.Groups {
 		all = append(all, g.Machines...)
 	}

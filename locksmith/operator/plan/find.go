@@ -151,11 +151,9 @@ func IDOf(ctx context.Context, g *slots.Group, name string) (string, error) {
 
 // listedIDs returns the ids of the machines with this id or host name in the lists of all groups, each once.
 func listedIDs(s *slots.Snapshot, name string) (ids []string) {
-	for _, g := range s.Groups {
-		for _, m := range g.Machines {
-			if isCalled(m.ID, m.Hostname, name) {
-				ids = append(ids, m.ID)
-			}
+	for _, m := range s.Machines() {
+		if isCalled(m.ID, m.Hostname, name) {
+			ids = append(ids, m.ID)
 		}
 	}
 	slices.Sort(ids)
@@ -217,10 +215,5 @@ func FindDefaultLock(s *slots.Snapshot, group, name string, orUnlisted bool) (*s
 
 // isListed reports whether any group lists a machine with this ID.
 func isListed(s *slots.Snapshot, id string) bool {
-	for _, g := range s.Groups {
-		if slices.ContainsFunc(g.Machines, func(m slots.Machine) bool { return m.ID == id }) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.Machines(), func(m slots.Machine) bool { return m.ID == id })
 }
