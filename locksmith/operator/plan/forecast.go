@@ -34,19 +34,10 @@ type Turn struct {
 // Identity returns the machine whose turn it is.
 func (t *Turn) Identity() machine.Identity { return machine.Identity{ID: t.ID, Hostname: t.Hostname} }
 
-// ReadForecast simulates the rules of a group from its present state. It assumes that reboots take as long as the recent
+// ReadForecast simulates the rules of a group from its state in fleet. It assumes that reboots take as long as the recent
 // ones, that a machine's own window stays open once it has opened, and that other groups keep the slots that they have. It leaves out
 // the machines whose turn depends on a person or a blocker, such as those behind a pause or a failed machine.
-func ReadForecast(ctx context.Context, g *slots.Group, now time.Time) (*Forecast, error) {
-	fleet, err := g.Snapshot(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return ReadForecastWith(ctx, g, fleet, now)
-}
-
-// ReadForecastWith is [ReadForecast] for a caller that has just read the fleet.
-func ReadForecastWith(ctx context.Context, g *slots.Group, fleet *slots.Snapshot, now time.Time) (*Forecast, error) {
+func ReadForecast(ctx context.Context, g *slots.Group, fleet *slots.Snapshot, now time.Time) (*Forecast, error) {
 	usual, err := ReadUsual(ctx, g)
 	if err != nil {
 		return nil, err

@@ -138,7 +138,9 @@ func TestKernelWithoutACanary(t *testing.T) {
 	testenv.Must(t, f.group.Enqueue(t.Context(), f.lease, w))
 	f.want(f.after(0), report.Running)
 	f.want(f.after(late), report.Stuck, "a stuck|no canary has run kernel 6.12")
-	if forecast, err := plan.ReadForecast(t.Context(), f.group, f.now); err != nil || len(forecast.Turns) > 0 {
+	snapshot, err := f.group.Snapshot(t.Context())
+	testenv.Must(t, err)
+	if forecast, err := plan.ReadForecast(t.Context(), f.group, snapshot, f.now); err != nil || len(forecast.Turns) > 0 {
 		t.Errorf("the forecast is %+v, %v; want no turn", forecast, err)
 	}
 }

@@ -38,7 +38,11 @@ func (q *request) plan(ctx context.Context) (any, error) {
 }
 
 func (q *request) turns(ctx context.Context) (any, error) {
-	return plan.ReadForecast(ctx, q.in, time.Now())
+	fleet, err := q.in.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return plan.ReadForecast(ctx, q.in, fleet, time.Now())
 }
 
 func (q *request) explain(ctx context.Context) (any, error) {
