@@ -99,9 +99,20 @@ type Machine struct {
 	Stage int `yaml:"stage"`
 	// Priority orders the machines of a stage, from 0 to 99. The highest goes first.
 	Priority int `yaml:"priority"`
+	// Ephemeral says that the machine comes and goes, like a spot instance or a lab machine. It is in the last stage, and is
+	// forgotten as soon as it is missing, unless it has just rebooted or updated. Do not set `stage` too.
+	Ephemeral bool `yaml:"ephemeral"`
 	// StoreMember names the member of the store that runs on this machine. With `auto`, the agent finds it by its addresses.
 	// `none` says that there is none.
 	StoreMember string `yaml:"store_member"`
+}
+
+// EffectiveStage returns the stage in which the machine goes.
+func (m *Machine) EffectiveStage() int {
+	if m.Ephemeral {
+		return slots.MaxStage
+	}
+	return m.Stage
 }
 
 // Values of Machine.StoreMember, instead of a name.

@@ -128,6 +128,7 @@ func (d *decoder) warnOfIgnored() {
 	}
 	ignored("machine.id_file", c.Machine.ID != "" && c.Machine.IDFile != "" && c.Machine.IDFile != defaults.Machine.IDFile, "machine.id is set")
 	ignored("machine.stage", c.Strategy == StrategyReboot && c.Machine.Stage != 0, "the strategy reboot waits for no other machine")
+	ignored("machine.ephemeral", c.Strategy == StrategyReboot && c.Machine.Ephemeral, "no other machine waits for one with the strategy reboot")
 	ignored("machine.priority", c.Strategy == StrategyReboot && c.Machine.Priority != 0, "the strategy reboot waits for no other machine")
 	ignored("blockers.users.grace", !users.Block && users.Grace != 0 && users.Grace != defaults.Blockers.Users.Grace, "blockers.users.block is false")
 	ignored("blockers.users.message", users.Message != "" && (!users.Block || users.Grace == 0), "users are warned only with block: true and a grace above 0")

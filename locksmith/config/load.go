@@ -100,6 +100,7 @@ func Load(in Input) (*Loaded, error) {
 		d.Config.Blockers.Quorum = false // a machine that takes no slot needs no store
 	}
 	d.validate()
+	d.checkEphemeralStage()
 	if err := errors.Join(d.errs...); err != nil {
 		return nil, err
 	}
@@ -112,6 +113,14 @@ func Load(in Input) (*Loaded, error) {
 	d.warnOfSecrets()
 	d.warnOfWebhook()
 	return &d.Loaded, nil
+}
+
+// checkEphemeralStage refuses a stage for an ephemeral machine. That includes stage 0: it is the default, but somebody who
+// writes it wants a canary.
+func (d *decoder) checkEphemeralStage() {
+	if origin, hasStage := d.Origins["machine.stage"]; hasStage && d.Config.Machine.Ephemeral {
+		d.fail(origin, "machine.stage: a machine with machine.ephemeral (%s) is in the last stage: remove one of the two", d.Origins["machine.ephemeral"])
+	}
 }
 
 // validate adds to each error where the setting was set. A setting that could not be read has its default value, so

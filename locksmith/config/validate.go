@@ -59,6 +59,9 @@ func (m *Machine) validate(f *setting.Errors) {
 	f.Add("machine.zone", setting.Text(m.Zone))
 	f.Add("machine.group", setting.Name(m.Group))
 	f.Add("machine.store_member", setting.Name(m.StoreMember))
+
+	namesMember := m.StoreMember != MemberAuto && m.StoreMember != MemberNone
+	f.If(m.Ephemeral && namesMember, "machine.ephemeral", "a member of the store cannot come and go: remove it, or machine.store_member")
 }
 
 func (r *Reboot) validate(f *setting.Errors) {

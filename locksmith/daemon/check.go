@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/locksmith/config"
+	"github.com/coordd/coordd/locksmith/internal/agent"
 	"github.com/coordd/coordd/locksmith/internal/control"
 	"github.com/coordd/coordd/locksmith/internal/host/alerts"
 	"github.com/coordd/coordd/locksmith/internal/pipeline/admission"
@@ -216,6 +217,9 @@ func (p *agentSetup) checkStore(ctx context.Context, say func(what, format strin
 		say("member", "no answer: %v", err)
 	case here.Member != "":
 		say("member", "this machine runs member %s of the store", here.Member)
+		if c.Machine.Ephemeral {
+			say("warning", "%s", agent.WhyNotEphemeral(here.Member))
+		}
 	case len(here.Unclaimed) > 0:
 		say("member", "%s", here.Warning())
 	}

@@ -136,7 +136,7 @@ func newAgentSetup(c *config.Config, log *slog.Logger, earlier *agentSetup, open
 		Setup: setup.Setup{
 			Settings: c, Group: s.group, Rollouts: rollout.NewStore(s.client, c.Store.Prefix), Machine: h, Schedule: schedule,
 			StateDir: h.StateDir, Candidates: h.Candidates, Log: log,
-			Self: slots.Request{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.Stage, Priority: m.Priority},
+			Self: slots.Request{ID: id, Hostname: cmp.Or(m.Hostname, hostname), Zone: m.Zone, Stage: m.EffectiveStage(), Priority: m.Priority},
 		},
 		Notes: slices.Concat(others, quorumNotes(c)), OthersReboot: len(others) > 0, Boots: journal.Boots(statedir.Default),
 		Units: unitsOf(c, s, log), ChecksGroupName: true, Changed: h.Changed,

@@ -17,6 +17,7 @@ import (
 	"github.com/coordd/coordd/locksmith/config"
 	"github.com/coordd/coordd/locksmith/internal/control"
 	"github.com/coordd/coordd/locksmith/operator/notify"
+	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
@@ -89,7 +90,8 @@ func (s *services) monitor(ctx context.Context, p *agentSetup) {
 	collector := slots.NewCollector(p.Group)
 	s.registry.MustRegister(collector)
 	ctx, cancel := context.WithCancel(ctx)
-	s.running.Go(func() { p.Group.Monitor(ctx, p.Self.Hostname, p.Log) })
+	duties := report.NewReader(p.store.client, p.Settings.Store.Prefix).MonitorDuties(p.Log)
+	s.running.Go(func() { p.Group.Monitor(ctx, p.Self.Hostname, duties, p.Log) })
 	s.stopMonitor = func() {
 		cancel()
 		s.registry.Unregister(collector)

@@ -12,8 +12,7 @@ import (
 	"github.com/coordd/coordd/locksmith/slots"
 )
 
-// This file has the two ways to make a group continue past a broken machine. Unlock releases its slot. Forget takes it off the
-// list, because a missing or unhealthy machine counts as down even without a slot.
+// This file releases the slot of a broken machine. A missing or unhealthy machine counts as down even without one: see forget.go.
 
 // previewTimeout limits the read of the fleet before an unlock. That read only leads to a note.
 const previewTimeout = 2 * time.Second
@@ -145,18 +144,4 @@ func (a *Actions) pauseCommand(ctx context.Context) string {
 		return command
 	}
 	return command + " " + running[0].ID
-}
-
-// Forget removes a missing machine from the list of the group, or makes others stop waiting for an unhealthy one.
-// Its errors include those of [plan.FindForgettable].
-func (a *Actions) Forget(ctx context.Context, name, reason string) (*slots.Machine, error) {
-	now := time.Now()
-	entry, err := plan.FindForgettable(ctx, a.Group, name, now)
-	if err != nil {
-		return nil, err
-	}
-	if err := a.Group.Forget(ctx, *entry, a.By, reason, now); err != nil {
-		return nil, err
-	}
-	return entry, nil
 }

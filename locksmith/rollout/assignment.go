@@ -25,6 +25,9 @@ type Assignment struct {
 
 	Stage    int      `json:"-"` // the earliest that has pending machines; -1 while one holds the rollout back
 	Reported Progress `json:"-"` // as the store has it; it may be of another attempt
+
+	isWithdrawn bool  // the machine has been forgotten, and the rollout does not wait for it: see withdraw.go
+	reported    int64 // mod revision of Reported, at the read
 }
 
 // Inbox reads the assignments of one machine. Only one goroutine may use it, beside that of Watch.
@@ -37,7 +40,7 @@ type Inbox struct {
 // Inbox returns the inbox of a machine of a group.
 func (s *Store) Inbox(group string) *Inbox { return &Inbox{store: s, group: group} }
 
-const readsPerAssignment = 6
+const readsPerAssignment = 7
 
 // Read returns the machine's assignments, oldest first, and the revision of the store. It is linearizable. as returns the id and the
 // host name under which a rollout lists the machine, or nil if the caller needs no news about that rollout.
@@ -80,7 +83,7 @@ func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assign
 	for _, a := range asked {
 		id, path := a.Rollout.ID, a.Target.path()
 		reads = append(reads, clientv3.OpGet(s.recordKey(&a.Rollout)), clientv3.OpGet(s.targets(id)+path), clientv3.OpGet(s.progress(id)+path),
-			s.firstPending(id))
+			s.firstPending(id), clientv3.OpGet(s.pendingKey(id, &a.Target)))
 		reads = append(reads, s.readRetries(id)...)
 	}
 	resp, err := s.read(ctx, reads...)
@@ -95,12 +98,21 @@ func (in *Inbox) complete(ctx context.Context, asked []Assignment) (own []Assign
 			in.others[a.Rollout.ID] = target == nil || a.Target.LeftOut != ""
 			continue
 		}
+		if a.Target.Stage != asked[i].Target.Stage { // the stage is part of the pending key, so the wrong key was read
+			asked[i].Target = a.Target
+			return in.complete(ctx, asked)
+		}
+
 		r.Pending = int(resp.Responses[at+3].GetResponseRange().GetCount())
-		r.Retries = retriesOf(r, &a.Target, resp, at+4)
+		r.Retries = retriesOf(r, &a.Target, resp, at+5)
 		a.Rollout, a.Target.modified, a.Stage = *r, target.ModRevision, s.stageOf(r.ID, first(resp, at+3))
-		if report := first(resp, at+2); report != nil && decode(report, &a.Reported) != nil {
+
+		report := first(resp, at+2)
+		if report != nil && decode(report, &a.Reported) != nil {
 			a.Reported = Progress{}
 		}
+		a.reported = report.GetModRevision()
+		a.isWithdrawn = needsPendingKey(&a.Target, &a.Reported) && first(resp, at+4) == nil
 		own = append(own, a)
 	}
 	return own, resp.Header.Revision, nil
@@ -135,13 +147,22 @@ func (s *Store) stageOf(id string, pending *mvccpb.KeyValue) int {
 	return stage
 }
 
-// Report stores the machine's progress. It returns false if the target has changed or is gone: then read it again.
+// Report stores the machine's progress, and lets a withdrawn machine rejoin. It returns false if the target has changed or is gone,
+// or if the rollout is done before the machine has rejoined: then read it again.
 func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, error) {
 	s, id := in.store, a.Rollout.ID
+	conditions := []clientv3.Cmp{unchanged(s.targets(id)+a.Target.path(), a.Target.modified)}
 	ops := []clientv3.Op{clientv3.OpPut(s.progress(id)+a.Target.path(), encode(p))}
-	if p.State == Done || p.HoldsBack || a.Reported.State == Done || a.Reported.HoldsBack {
+
+	rejoins := a.MustRejoin(&p, time.Now())
+	if rejoins && !p.hasBegun() {
+		conditions = append(conditions, exists(s.pending(id)).WithPrefix())
+	}
+	changesPending := p.State == Done || p.HoldsBack || a.Reported.State == Done || a.Reported.HoldsBack
+	if rejoins || changesPending {
 		ops = append(ops, s.putPending(id, &a.Target, &p)...)
 	}
+
 	ops = append(ops, s.putLateRecord(a, &p)...)
 	if a.Reported.Attempt != p.Attempt {
 		ops = append(ops, s.putRetry(&a.Rollout, &a.Target)...)
@@ -149,9 +170,9 @@ func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, e
 	if p.State == Done || p.State == Failed || p.HoldsBack { // what was begun can be finished, or stopped
 		ctx = coordv1.WithReserve(ctx)
 	}
-	ok, err := s.commit(ctx, []clientv3.Cmp{unchanged(s.targets(id)+a.Target.path(), a.Target.modified)}, ops...)
+	ok, err := s.commit(ctx, conditions, ops...)
 	if ok {
-		a.Reported = p
+		a.Reported, a.isWithdrawn = p, a.isWithdrawn && !rejoins
 	}
 	return ok, err
 }

@@ -125,7 +125,7 @@ func (s *Store) change(ctx context.Context, id string, edit func(*Rollout) error
 	}
 }
 
-// Skip takes machines of v.Targets out of the rollout, so that later stages and its end do not wait for them. It does not release
+// Skip takes machines of v out of the rollout, so that later stages and its end do not wait for them. It does not release
 // their slots. It returns [ErrConflict] for a machine that is done.
 func (s *Store) Skip(ctx context.Context, v *View, machines []Machine, d Decision) error {
 	if err := d.check(); err != nil {

@@ -8,12 +8,13 @@
 //	<prefix>-rollouts/targets/<id>/<machine id>/<host>       a [Target]
 //	<prefix>-rollouts/drafts/<id>                            a rollout whose targets are being written
 //	<prefix>/rollouts/<id>/progress/<machine id>/<host>      a [Progress]
-//	<prefix>/rollouts/<id>/pending/<stage>/<machine id>/<host>   exists until the machine is done or skipped; in a relapse its stage is -1
+//	<prefix>/rollouts/<id>/pending/<stage>/<machine id>/<host>   exists until the machine is done, skipped or withdrawn; in a relapse its stage is -1
 //	<prefix>/rollouts/<id>/packages/<stage>                  what the machines of a stage run: see [Inbox.AddTried]
 //	<prefix>/rollouts/<id>/versions/<stage>/<platform>       the same in full, to tell older from newer: see [Inbox.AddVersions]
 //	<prefix>/rollouts/<id>/wanted/<stage>/<platform>         the versions for which later stages wait: see [Inbox.Want]
 //	<prefix>/rollouts/<id>/retries/<machine id>/<host>/<attempt>   makes all machines record their versions again
 //	<prefix>/rollouts/<id>/late-record                       each write makes the later stages record again
+//	<prefix>/rollouts/<id>/standstill                        why an update did not advance: a [Standstill]
 //
 // Operators write the first four kinds of key, and agents only read them. So an agent cannot make another one act, except
 // that a canary repeats a requested update for a newer version in its own repositories. An agent can forge progress, and so let

@@ -40,6 +40,13 @@ func (r *Rollout) closesFailures(machines []Machine) bool {
 	return r.mayHaveOpenFailure() && !slices.ContainsFunc(machines, func(m Machine) bool { return m.Progress.State != Failed })
 }
 
+// HasFailed reports whether the machine has failed, and the rollout still expects a retry or a skip.
+func (a *Assignment) HasFailed(now time.Time) bool {
+	m := Machine{Target: a.Target, Progress: a.Reported}
+	isOpen := a.Rollout.IsActive(now) || a.Rollout.mayHaveOpenFailure()
+	return m.hasFailed() && a.Reported.Attempt == a.Target.Attempt && isOpen
+}
+
 // openFailures returns those in the rollouts of one group, the latest first.
 func (s *Store) openFailures(ctx context.Context, rollouts []*Rollout) ([]openFailure, error) {
 	updates := slices.DeleteFunc(slices.Clone(rollouts), func(r *Rollout) bool { return !r.Update })

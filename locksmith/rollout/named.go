@@ -7,9 +7,10 @@ import (
 
 // Named returns the machines that have these names, as in [Request.Names], or an [ErrNoMachines].
 func (v *View) Named(names ...string) (found []Machine, err error) {
-	all := make([]Target, len(v.Targets))
-	for i := range v.Targets {
-		all[i] = v.Targets[i].Target
+	machines := slices.Concat(v.Targets, v.Withdrawn)
+	all := make([]Target, len(machines))
+	for i := range machines {
+		all[i] = machines[i].Target
 	}
 	for _, name := range names {
 		named, err := (&Request{Group: v.Group, Names: []string{name}}).named(all)
@@ -19,7 +20,7 @@ func (v *View) Named(names ...string) (found []Machine, err error) {
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, v.Targets[slices.Index(all, named[0])])
+		found = append(found, machines[slices.Index(all, named[0])])
 	}
 	return distinct(found), nil
 }

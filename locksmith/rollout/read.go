@@ -145,6 +145,10 @@ type View struct {
 	Rollout
 	Targets []Machine // by stage, then by name
 	LeftOut []Target  // likewise
+	// Withdrawn has the machines that were forgotten before their turn, and have not returned. Machines and Pending do not count them.
+	Withdrawn []Machine
+
+	Standstill Standstill // the last one that the monitor has recorded
 }
 
 // Machine is a target with the progress of its current attempt. If its agent has not reported any, the state is Waiting.
@@ -158,7 +162,8 @@ type Machine struct {
 // in fleet, unless that is nil.
 func (s *Store) Read(ctx context.Context, r *Rollout, fleet *slots.Snapshot) (*View, error) {
 	resp, err := s.read(ctx, clientv3.OpGet(recipes.EpochKey), clientv3.OpGet(s.recordKey(r)),
-		clientv3.OpGet(s.targets(r.ID), clientv3.WithPrefix()), clientv3.OpGet(s.progress(r.ID), clientv3.WithPrefix()))
+		clientv3.OpGet(s.targets(r.ID), clientv3.WithPrefix()), clientv3.OpGet(s.progress(r.ID), clientv3.WithPrefix()),
+		clientv3.OpGet(s.pending(r.ID), clientv3.WithPrefix()), clientv3.OpGet(s.standstillKey(r.ID)))
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +178,12 @@ func (s *Store) Read(ctx context.Context, r *Rollout, fleet *slots.Snapshot) (*V
 	if len(v.Targets) != v.Machines {
 		return nil, &slots.DamagedError{Key: s.targets(r.ID), Why: fmt.Sprintf("%d of %d machines are left", len(v.Targets), v.Machines)}
 	}
+	if kv := first(resp, 5); kv != nil && decode(kv, &v.Standstill) != nil {
+		v.Standstill = Standstill{} // it only explains, and must not make the rollout unreadable
+	}
+
 	v.sort()
+	s.setWithdrawnApart(v, found(resp, 4))
 	return v, s.addRefusals(ctx, v, fleet)
 }
 

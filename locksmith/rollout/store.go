@@ -105,16 +105,21 @@ func (s *Store) pendingKey(id string, t *Target) string {
 // releases wait for it too.
 func (s *Store) relapseKey(id string, t *Target) string { return s.pendingStage(id, -1) + t.path() }
 
+// needsPendingKey reports whether a machine has its usual pending key, unless it was withdrawn.
+func needsPendingKey(t *Target, p *Progress) bool {
+	return t.Skipped == nil && p.State != Done && !p.HoldsBack
+}
+
 // putPending returns the writes that leave a machine with the pending key that its state needs, or with none.
 func (s *Store) putPending(id string, t *Target, p *Progress) []clientv3.Op {
 	usual, relapse := s.pendingKey(id, t), s.relapseKey(id, t)
 	switch {
+	case needsPendingKey(t, p):
+		return []clientv3.Op{clientv3.OpPut(usual, ""), clientv3.OpDelete(relapse)}
 	case t.Skipped != nil, p.State == Done:
 		return []clientv3.Op{clientv3.OpDelete(usual), clientv3.OpDelete(relapse)}
-	case p.HoldsBack:
-		return []clientv3.Op{clientv3.OpDelete(usual), clientv3.OpPut(relapse, "")}
 	}
-	return []clientv3.Op{clientv3.OpPut(usual, ""), clientv3.OpDelete(relapse)}
+	return []clientv3.Op{clientv3.OpDelete(usual), clientv3.OpPut(relapse, "")}
 }
 
 // read reads at one revision, linearizably.

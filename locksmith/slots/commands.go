@@ -15,6 +15,11 @@ func ForgetCommand(group, machine string) string {
 	return Locksmithctl("--group "+input.ShellWord(group)+" forget", machine)
 }
 
+// GiveUpCommand returns the command that skips a machine in its rollouts, releases its slots, and forgets it.
+func GiveUpCommand(group, machine string) string {
+	return Locksmithctl("--group "+input.ShellWord(group)+" forget --force", machine)
+}
+
 // UnlockCommand returns the command that releases the slot of a machine. Pass its host name if that is known, and else its ID.
 func UnlockCommand(group, machine string) string {
 	return Locksmithctl("--group "+input.ShellWord(group)+" unlock", machine)

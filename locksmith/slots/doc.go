@@ -32,6 +32,8 @@
 //     listed machine without a status is silent. It is missing once the monitor has confirmed that with a key, its mark. Silent and
 //     missing machines are called absent. They count as down by default, as unhealthy ones do, until they return or are forgotten:
 //     see [Group.Forget].
+//   - An ephemeral machine comes and goes. The monitor forgets it as soon as it is missing, unless it is on probation: its agent has
+//     rebooted or updated it a short while ago.
 //   - Clones are machines that share a machine id. Their host names tell them apart: see identity.go.
 //   - The monitor is the one agent that keeps the list true. It also wakes each machine of a long queue when its turn has come,
 //     which is a call: see [Group.Monitor].

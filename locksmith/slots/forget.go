@@ -10,12 +10,16 @@ import (
 )
 
 // A machine that was retired looks like one that has crashed, so it counts as down and others wait for it. Forgetting the machine
-// ends that wait. An operator can do that, and so can the monitor if the group's policy allows it.
+// ends that wait. An operator can do that, and so can the monitor if the group's policy allows it or the machine is ephemeral.
 
-// Forget removes a machine of [Snapshot.Absent] from the list. Its agent lists it again if it returns. An unhealthy machine
-// stays listed, but nobody waits for it until it has recovered. Forget returns [ErrNotMissing] for any other machine that is
-// alive, for one that holds a slot, and if the entry has changed since m was read.
-func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now time.Time) error {
+// Withdrawal returns the part of a transaction that takes an absent machine out of its rollouts: some writes, and the conditions for
+// them. Package rollout, which is built on this one, implements it. A nil Withdrawal leaves the rollouts as they are.
+type Withdrawal func(ctx context.Context, m *Machine, now time.Time) ([]clientv3.Cmp, []clientv3.Op, error)
+
+// Forget removes a machine of [Snapshot.Absent] from the list, and withdraws it from its rollouts. Its agent lists it again if it
+// returns. An unhealthy machine stays listed, but nobody waits for it until it has recovered. Forget returns [ErrNotMissing] for any
+// other machine that is alive, for one that holds a slot, and if the entry has changed since m was read.
+func (g *Group) Forget(ctx context.Context, m Machine, withdraw Withdrawal, by, reason string, now time.Time) error {
 	t := g.begin(ctx, "forget "+m.Name())
 	t.class = releaseWrite
 
@@ -37,7 +41,7 @@ func (g *Group) Forget(ctx context.Context, m Machine, by, reason string, now ti
 		if why := k.whyNotForget(&m); why != "" {
 			return nil, t.wrap(fmt.Errorf("%w: %s", ErrNotMissing, why))
 		}
-		return g.forgets(t, &m, by, reason, now)
+		return g.forgets(t, &m, withdraw, by, reason, now)
 	})
 }
 
@@ -64,10 +68,23 @@ func (k *machineKeys) whyNotForget(m *Machine) string {
 	return ""
 }
 
-// forgets returns the writes that remove a machine from the list.
-func (g *Group) forgets(t *operation, m *Machine, by, reason string, now time.Time) ([]clientv3.Op, error) {
+// forgets returns the writes that remove a machine from the list and from its rollouts.
+func (g *Group) forgets(t *operation, m *Machine, withdraw Withdrawal, by, reason string, now time.Time) ([]clientv3.Op, error) {
 	ops, err := g.noteForgotten(t, m, by, reason, now)
-	return append(ops, clientv3.OpDelete(g.entryKey(m)), clientv3.OpDelete(g.markKey(m))), err
+	if err != nil {
+		return nil, err
+	}
+	ops = append(ops, clientv3.OpDelete(g.entryKey(m)), clientv3.OpDelete(g.markKey(m)))
+	if withdraw == nil {
+		return ops, nil
+	}
+
+	// The standing has been read, and each forget writes it. So two canaries cannot both be withdrawn because the other remains.
+	conditions, writes, err := withdraw(t.ctx, m, now)
+	for _, condition := range conditions {
+		t.require(condition)
+	}
+	return append(ops, writes...), err
 }
 
 // noteForgotten returns the write of the event for the history. It also writes the standing again, unchanged: waiting machines

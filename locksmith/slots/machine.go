@@ -33,14 +33,18 @@ type Machine struct {
 	Unhealthy bool `json:"unhealthy,omitempty"` // as in its last status
 	Forgotten bool `json:"forgotten,omitempty"` // an operator has forgotten it while it was unhealthy, and it has not recovered since
 
+	Ephemeral   bool `json:"ephemeral,omitempty"`    // as in its last status
+	OnProbation bool `json:"on_probation,omitempty"` // likewise
+
 	Distribution string `json:"distribution,omitempty"`
 	Kernel       string `json:"kernel,omitempty"`
 	OS           string `json:"os,omitempty"`
 	KernelBefore string `json:"kernel_before,omitempty"` // before the last reboot
 	OSBefore     string `json:"os_before,omitempty"`
 
-	Rebooted time.Time `json:"rebooted,omitzero"` // when it was first seen under this boot id; zero if none came before
-	Updated  time.Time `json:"updated,omitzero"`  // as in its last status
+	Rebooted time.Time `json:"rebooted,omitzero"`   // when it was first seen under this boot id; zero if none came before
+	Updated  time.Time `json:"updated,omitzero"`    // as in its last status
+	UpToDate time.Time `json:"up_to_date,omitzero"` // likewise
 	// Seen is when the entry last changed or, for a missing machine, when its agent was last known to be alive.
 	Seen     time.Time `json:"seen"`
 	modified int64     // mod revision of the key
@@ -63,6 +67,10 @@ func (m *Machine) Changed() time.Time {
 	return m.Rebooted
 }
 
+// MayVanish reports whether it is normal for the machine to be absent: it is ephemeral, and its agent has confirmed that it has
+// survived its last reboot or update.
+func (m *Machine) MayVanish() bool { return m.Ephemeral && !m.OnProbation }
+
 // path returns <group>/<id>/<host>, with which the keys of the machine's entry and mark end.
 func (m *Machine) path() string {
 	return url.QueryEscape(m.Group) + "/" + url.QueryEscape(m.ID) + "/" + url.QueryEscape(strings.ToLower(m.Hostname))
@@ -76,6 +84,7 @@ func (m Machine) after(s *Status) Machine {
 
 	m.ID, m.Group, m.Hostname, m.Zone, m.Stage, m.Priority = s.ID, s.Group, s.Hostname, s.Zone, s.Stage, s.Priority
 	m.Member, m.Updated, m.Failed, m.Unhealthy = s.Member, s.Updated, s.State == AgentFailed, s.Unhealthy
+	m.Ephemeral, m.OnProbation, m.UpToDate = s.Ephemeral, s.OnProbation, s.UpToDate
 	m.Wanted = ""
 	if s.asksForReboot() {
 		m.Wanted = s.Wanted

@@ -87,7 +87,7 @@ func wantAbsent(t *testing.T, g *Group, want string) {
 func forget(t *testing.T, g *Group, name string) {
 	t.Helper()
 	absent := snapshot(t, g).Absent(g.Name())
-	testenv.Must(t, g.Forget(t.Context(), absent[slices.IndexFunc(absent, func(a Absence) bool { return a.Name() == name })].Machine, "ann", "", noon))
+	testenv.Must(t, g.Forget(t.Context(), absent[slices.IndexFunc(absent, func(a Absence) bool { return a.Name() == name })].Machine, nil, "ann", "", noon))
 }
 
 func sibling(g *Group, name string) *Group { return groupOf(g.client, g.prefix, name) }
@@ -194,7 +194,7 @@ func testForget(t *testing.T, g *Group) {
 	m := snapshot(t, g).Absent(g.Name())[0].Machine
 	refuses := func(why string) {
 		t.Helper()
-		if err := g.Forget(t.Context(), m, "ann", "", noon); !errors.Is(err, ErrNotMissing) || !strings.Contains(err.Error(), why) {
+		if err := g.Forget(t.Context(), m, nil, "ann", "", noon); !errors.Is(err, ErrNotMissing) || !strings.Contains(err.Error(), why) {
 			t.Errorf("Forget returned %v, want %q", err, why)
 		}
 	}

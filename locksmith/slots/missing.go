@@ -87,6 +87,10 @@ func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsa
 		if !m.isTrusted() || m.now().Sub(m.heard[a.path()]) < minSilence {
 			continue
 		}
+		if a.MayVanish() && !view.mustRemember(&a.Machine) {
+			due = append(due, m.forgetEphemeral(g, a.Machine))
+			continue
+		}
 		if !a.Missing {
 			due = append(due, m.confirm(g, a.Machine))
 			continue
@@ -218,6 +222,17 @@ func (m *monitor) forget(g *Group, missing Machine, mark missingMark, policy Pol
 
 		t.trim()
 		why := fmt.Sprintf("missing for %v", human.Duration(time.Duration(policy.ForgetAfterSeconds)*time.Second))
-		return g.forgets(t, &missing, "forget-after", why, m.now())
+		return g.forgets(t, &missing, m.rollouts.Withdraw, "forget-after", why, m.now())
 	}, "a missing machine is forgotten")
+}
+
+// forgetEphemeral removes a machine that comes and goes. It never gets a mark, so nobody is told that it is missing.
+func (m *monitor) forgetEphemeral(g *Group, gone Machine) monitorWrite {
+	return m.write(g, &gone, func(t *operation, k *machineKeys) ([]clientv3.Op, error) {
+		if !m.isStillAbsent(k, &gone) {
+			return nil, nil
+		}
+		t.trim()
+		return g.forgets(t, &gone, m.rollouts.Withdraw, "machine.ephemeral", "it is gone", m.now())
+	}, "")
 }

@@ -37,18 +37,27 @@ const (
 	savesPerPeriod, minSaveInterval, maxSaveInterval = 10, time.Minute, 6 * time.Hour
 )
 
+// RolloutDuties is what the monitor does for rollouts. The packages that know them are built on this one, so the caller of
+// [Group.Monitor] supplies the functions. Each may be nil.
+type RolloutDuties struct {
+	Withdraw Withdrawal
+	// Observe gets the fleet in each round. It must not change the snapshot, and should seldom take long.
+	Observe func(ctx context.Context, fleet *Snapshot, now time.Time)
+}
+
 // Monitor keeps the lists of all groups with g's prefix until ctx ends. Every agent calls it. One of them is the monitor, and
 // the others only watch that there is one. name is for operators.
 //
-// The monitor confirms that silent machines are missing, and forgets them as their policy says. It does both only when it has
+// The monitor confirms that silent machines are missing, and forgets them as their policy or their own setting says. It does both only when it has
 // reached the store without a break for as long as live agents need to report. It also lists the agents that could not list themselves, and
 // removes entries whose machine has another name or group now. While nothing changes and nobody waits, it writes nothing.
 //
 // While machines wait for slots, it wakes those whose turn has come, and applies the dead-holder policy.
 //
 // No grant relies on the monitor, and a second one does no harm: each write compares the keys of its machine.
-func (g *Group) Monitor(ctx context.Context, name string, log *slog.Logger) {
+func (g *Group) Monitor(ctx context.Context, name string, rollouts RolloutDuties, log *slog.Logger) {
 	m := newMonitor(g, name, log, time.Now)
+	m.rollouts = rollouts
 	defer m.stop()
 	for wasFailing := false; ctx.Err() == nil; {
 		began := time.Now()
@@ -74,6 +83,8 @@ type monitor struct {
 	fleet *Scope
 	log   *slog.Logger
 	now   func() time.Time
+
+	rollouts RolloutDuties
 
 	candidate *election.Candidate
 	mirror    *mirror.Mirror // of the fleet, while this agent is elected
@@ -170,6 +181,12 @@ func (m *monitor) round(ctx context.Context) (pause time.Duration, err error) {
 	}
 	if err := m.commit(ctx, listWrites); err != nil {
 		return standbyInterval, err
+	}
+
+	if m.rollouts.Observe != nil {
+		ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
+		defer cancel()
+		m.rollouts.Observe(ctx, s, m.now())
 	}
 	return min(max(minRound, time.Duration(len(m.heard))*roundPerMachine), maxRound), nil
 }

@@ -192,7 +192,7 @@ func TestMonitorRunsUntilItsContextEnds(t *testing.T) {
 		<-listed
 		cancel()
 	}()
-	g.Monitor(ctx, "web-1", slog.New(slog.DiscardHandler))
+	g.Monitor(ctx, "web-1", RolloutDuties{}, slog.New(slog.DiscardHandler))
 }
 
 func testMetrics(t *testing.T, g *Group) {

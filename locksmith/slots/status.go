@@ -71,6 +71,12 @@ type Status struct {
 	WantedSince time.Time `json:"wanted_since,omitzero"`
 	// Updated is when its last update has ended. For the soak time, it counts like a reboot.
 	Updated time.Time `json:"updated,omitzero"`
+	// UpToDate is when it last had all its updates or, until then, when its agent was first set to update it. Otherwise it is zero.
+	UpToDate time.Time `json:"up_to_date,omitzero"`
+	// Ephemeral says that the machine comes and goes, so that the monitor forgets it as soon as it is missing.
+	Ephemeral bool `json:"ephemeral,omitempty"`
+	// OnProbation says that an ephemeral machine has rebooted or updated recently. If it vanishes now, that may be the cause.
+	OnProbation bool `json:"on_probation,omitempty"`
 	// OthersReboot says that another program is set to reboot the machine without a slot. The notes name it.
 	OthersReboot bool `json:"others_reboot,omitempty"`
 	// Rollouts is what the agent allows rollouts to do. It is nil if the agent does not say.

@@ -144,6 +144,7 @@ func (a *Agent) Step(ctx context.Context, now time.Time) (idle time.Duration, er
 	// Tell the rollouts, the status and a waiting command what has come of it.
 	if a.state != Starting {
 		a.participant.Track(ctx, a.progress(), clock())
+		a.trackProbation(clock())
 	}
 	if err == nil {
 		a.stepError = ""

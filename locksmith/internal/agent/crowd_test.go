@@ -202,7 +202,9 @@ func (c *crowd) runDaemon(m *crowdMachine, client *clientv3.Client, machine *sim
 	defer beside.Wait()
 	ctx, cancel := context.WithCancel(c.Context())
 	defer cancel()
-	beside.Go(func() { group.Monitor(ctx, self.Hostname, log) })
+	beside.Go(func() {
+		group.Monitor(ctx, self.Hostname, report.NewReader(client, slots.DefaultPrefix).MonitorDuties(log), log)
+	})
 	beside.Go(func() {
 		notify.New(notify.Config{
 			Settings: &settings.Notify, Client: client, Prefix: slots.DefaultPrefix, Group: crowdGroup, Name: self.Hostname, Log: log, IsCutOff: group.IsCutOff,

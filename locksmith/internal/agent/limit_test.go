@@ -70,7 +70,7 @@ func TestForgettingLastsUntilTheMachineIsHealthy(t *testing.T) {
 	inPair(t, func(one, two *world) {
 		later := one.peer("later", 1)
 		one.becomes("nginx is down")
-		actions := operator.Actions{Group: one.group, By: "ann"}
+		actions := operator.Actions{Reports: report.NewReader(one.client, "test/"+one.Name()), Group: one.group, By: "ann"}
 		_, err := actions.Forget(one.Context(), "one", "")
 		testenv.Must(t, err)
 		one.restart()

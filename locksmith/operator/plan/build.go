@@ -98,6 +98,7 @@ func (b *builder) add(m Machine) {
 		if e.Identity().Is(m.Identity()) {
 			m.Kernel, m.OS, m.KernelBefore, m.OSBefore = e.Kernel, e.OS, e.KernelBefore, e.OSBefore
 			m.Rebooted, m.Updated, m.Member = e.Rebooted, e.Updated, e.Member
+			m.MayVanish, m.OnProbation, m.UpToDate = e.MayVanish(), e.OnProbation, e.UpToDate
 			if m.Unhealthy && e.Unhealthy {
 				m.UnhealthySince = e.Seen
 			}
@@ -161,6 +162,9 @@ func (b *builder) addAbsent(absences []slots.Absence) {
 			m.because(reason.New(reason.Unhealthy, "its health checks were failing"))
 		} else if a.Failed {
 			m.because(reason.New(reason.Unhealthy, "it was not healthy after its reboot or update"))
+		}
+		if a.OnProbation {
+			m.note("it is ephemeral, but is not forgotten so soon after its reboot or update")
 		}
 		if m.Down {
 			m.note("it counts as down")

@@ -44,6 +44,8 @@ func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.
 			candidates = append(candidates, Machine{ID: m.ID, Hostname: m.Hostname})
 		}
 		return nil, nameError(name, candidates)
+	case machines[0].Holder != nil && machines[0].Holder.TakenBy == slots.TakenByAgent && machines[0].IsLostOrFailed():
+		return nil, fmt.Errorf("%w: %q holds a slot; to release it too, run: %s", slots.ErrNotMissing, name, slots.GiveUpCommand(g.Name(), name))
 	case machines[0].Holder != nil:
 		return nil, fmt.Errorf("%w: %q holds a slot; %s", slots.ErrNotMissing, name, machines[0].Holder.HowToRelease())
 	}
@@ -61,6 +63,24 @@ func forgettable(g *slots.GroupView, machines []Machine) (found []slots.Machine)
 		}
 	}
 	return found
+}
+
+// FindListed returns the machine of a group with this id or host name, and its entry in the list. Of several machines with the name,
+// it prefers one that is lost or has failed. It returns a [*NameError] unless that leaves exactly one.
+func FindListed(s *slots.Snapshot, group, name string, now time.Time) (*Machine, *slots.Machine, error) {
+	entryOf := func(m Machine) int {
+		return slices.IndexFunc(s.Groups[group].Machines, func(e slots.Machine) bool { return e.Identity().Is(m.Identity()) })
+	}
+	found := slices.DeleteFunc(named(Of(s, group, now).Machines, name), func(m Machine) bool { return entryOf(m) < 0 })
+
+	troubled := slices.DeleteFunc(slices.Clone(found), func(m Machine) bool { return !m.IsLostOrFailed() })
+	if len(troubled) > 0 {
+		found = troubled
+	}
+	if len(found) != 1 {
+		return nil, nil, nameError(name, found)
+	}
+	return &found[0], new(s.Groups[group].Machines[entryOf(found[0])]), nil
 }
 
 // FindMachine returns the machine with this id or host name, or a [*NameError] unless exactly one machine has the name.

@@ -69,6 +69,10 @@ type Machine struct {
 	Member      string         `json:"-"` // the member of the store that it runs, according to its entry in the list
 	HasNamesake bool           `json:"-"` // it is silent or missing, and an agent with another machine id has its host name
 
+	MayVanish   bool      `json:"-"` // see [slots.Machine.MayVanish]
+	OnProbation bool      `json:"-"` // see [slots.Status]
+	UpToDate    time.Time `json:"-"` // likewise
+
 	// Forget is the command that takes a silent or missing machine off the list.
 	Forget string `json:"forget_command,omitempty"`
 }
@@ -87,6 +91,14 @@ func (m *Machine) IsBroken() bool {
 
 // IsDownForHealth reports whether the machine is broken, and the limits count it for that.
 func (m *Machine) IsDownForHealth() bool { return m.IsBroken() && m.Down }
+
+// IsLostOrFailed reports whether the machine's agent does not respond, or the machine or its slot has failed.
+func (m *Machine) IsLostOrFailed() bool {
+	if m.State == "" || m.IsBroken() {
+		return true
+	}
+	return m.Holder != nil && HasFailed(m.Holder)
+}
 
 // IsGuestOf reports whether the machine holds a slot of this group but belongs to another one, whose plan lists it too. Such a slot
 // is either for the restart of a unit, with the machine's own group in Home, or a default lock.

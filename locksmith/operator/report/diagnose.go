@@ -18,7 +18,7 @@ import (
 // Settled needs none, and Kept needs one but cannot join the queue yet. Most waits are normal, so most cases become a problem only
 // when they have lasted too long.
 
-// OverdueAfter is how long a machine may need a reboot before that becomes a problem.
+// OverdueAfter is how long a machine may need a reboot, or miss its updates, before that becomes a problem.
 const OverdueAfter = 14 * 24 * time.Hour
 
 // triggerGrace is how long a machine's triggers, which tell whether it needs a reboot, may take to give their first answer.
@@ -31,7 +31,7 @@ const triggerGrace = 5 * time.Minute
 func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) (problems []Problem) {
 	p := diagnoseUrgent(group, m, stuckAfter, now)
 	if p != nil && hasDiedWithSlot(m) {
-		p.Advice = append(p.Advice, Advice{"and then, if it is gone for good", m.ForgetCommand(group)})
+		p.Advice = append(p.Advice, Advice{"if it is gone for good", slots.GiveUpCommand(group, m.Name())})
 	}
 
 	switch {
@@ -72,6 +72,9 @@ func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now
 	case m.Standing == plan.Missing && m.HasNamesake:
 		p = machineProblem(MachineMissing, KindMissing, m, Advice{"if it was reinstalled", m.ForgetCommand(group)})
 		p.Because(reason.NoAgent, "its agent does not respond, but one with the same host name and another machine id does")
+	case m.Standing == plan.Missing && m.OnProbation:
+		p = machineProblem(MachineMissing, KindMissing, m, Advice{"if you know why it has gone", m.ForgetCommand(group)})
+		p.Because(reason.NoAgent, "it is ephemeral, but has vanished soon after its reboot or update, which may have broken it")
 	case m.Standing == plan.Missing:
 		p = machineProblem(MachineMissing, KindMissing, m, startAgent(), forgetAdvice(group, m))
 		p.Because(reason.NoAgent, "its agent does not respond: the machine is off or cut off, or the agent was turned off")
@@ -114,6 +117,8 @@ func diagnoseLatent(group string, m *plan.Machine, now time.Time) *Problem {
 		return nil
 	case m.Reasons.Has(reason.Settings):
 		return machineProblem(SettingsInvalid, latent, m, checkThere())
+	case m.Standing == plan.Silent && m.MayVanish: // the monitor is about to forget it
+		return nil
 	case m.Standing == plan.Silent:
 		return machineProblem(MachineSilent, latent, m, startAgent(), forgetAdvice(group, m))
 	case m.Failed && !isRecovering(m):

@@ -31,6 +31,9 @@ func Of(v *rollout.View, fleet *slots.Snapshot, usual time.Duration, now time.Ti
 	}
 	r.LeftOut = r.leftOut(v)
 	r.Notes = notesOf(r.Targets)
+	if standstill, isKnown := r.standstill(v); isKnown && r.State == Expired {
+		r.Notes = append(r.Notes, "Why it did not finish: "+standstill.Why)
+	}
 	slices.SortStableFunc(r.Targets, func(a, b Machine) int {
 		return cmp.Or(cmp.Compare(a.Stage, b.Stage), r.beginning(&a).Compare(r.beginning(&b)))
 	})
@@ -245,6 +248,10 @@ func (r *Report) leftOut(v *rollout.View) (all []LeftOut) {
 	names := map[string][]string{}
 	for _, t := range v.LeftOut {
 		names[t.LeftOut] = append(names[t.LeftOut], t.Name())
+	}
+	for _, m := range v.Withdrawn {
+		const why = "it was absent, and has been forgotten"
+		names[why] = append(names[why], m.Name())
 	}
 	for _, m := range r.Targets {
 		switch {

@@ -122,7 +122,7 @@ func TestProblemsOfMachines(t *testing.T) {
 		"off": func(f *fleet) {
 			f.start(rollout.Request{})
 			f.lose("a")
-			f.want(f.after(0), report.Stuck, "a missing|--group web forget a|skip")
+			f.want(f.after(0), report.Stuck, "a missing|--group web forget a")
 			f.leaveOut("a")
 			f.want(f.after(0), report.Stuck, "a missing|--group web forget a")
 		},
@@ -209,10 +209,10 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.start(rollout.Request{})
 			f.agent("canary", func(s *slots.Status) { s.Wanted = "a reboot" })
 			f.goDown("canary")
-			f.want(f.after(late), report.Stuck, "canary stuck|unlock canary|forget canary|skip")
+			f.want(f.after(late), report.Stuck, "canary stuck|unlock canary|skip|forget --force canary")
 			f.delete("/slots/holders/web/id-canary")
 			change, err := f.actions().Skip(f.Context(), f.rollout, []string{"canary"}, "")
-			if testenv.Must(f, err); !strings.Contains(strings.Join(change.Warnings, ""), "--group web forget canary") {
+			if testenv.Must(f, err); !strings.Contains(strings.Join(change.Warnings, ""), "--group web forget --force canary") {
 				f.Errorf("the skip warns %q", change.Warnings)
 			}
 			f.lose("canary")

@@ -12,13 +12,21 @@ import (
 	"github.com/coordd/coordd/recipes/input"
 )
 
-// This file tells an operator how a rollout continues past a target with a problem: by a retry or a skip. A skip only takes the
-// machine out of the rollout, so the rules of the slots may still make the others wait for it.
+// This file tells an operator how a rollout continues past a target with a problem: by a retry, or without the machine. A skip
+// only takes the machine out of the rollout. If the rules of the slots would still make others wait for it, the advice is one command that
+// ends that wait too.
 
-// adviseOnTargets adds to the problem of each target the commands that let the rollout continue: retry, skip and, if the others would
-// still wait for the machine, forget, which makes the rules ignore it.
+// adviseOnTargets adds to the problem of each target the commands that let the rollout continue: with the machine, or without it.
 func (j *judge) adviseOnTargets() {
-	mustForget := j.awaitedAfterSkip()
+	if len(j.Problems) == 0 {
+		return
+	}
+	isAwaited, distributions := j.awaitedAfterSkip(), j.view.Distributions(j.fleet)
+	stored := machine.Index[*rollout.Machine]{}
+	for i := range j.view.Targets {
+		stored.Set(j.view.Targets[i].Identity(), &j.view.Targets[i])
+	}
+
 	for i := range j.Problems {
 		p := &j.Problems[i]
 		m := j.pending.Get(p.Identity())
@@ -26,29 +34,32 @@ func (j *judge) adviseOnTargets() {
 			continue
 		}
 
-		skip := Advice{"to continue without it", j.command("skip", m)}
 		switch {
 		case m.State == rollout.Failed:
 			p.Advice = append(p.Advice, Advice{"to try again", j.command("retry", m)})
-			if p.Reasons.Has(reason.Standby) { // a skip would leave the bad version on the standbys
-				skip = Advice{"to cancel the rollout", slots.Locksmithctl("rollout cancel", j.ID)}
-			}
 		// The usual advice is to forget a missing machine, which does not always help the rollout. It is added below if it does.
 		case p.Kind == KindMissing:
 			p.Advice = nil
 		}
 
+		const without = "to continue without it"
 		seen := cmp.Or(j.planned.Get(m.Identity()), &plan.Machine{})
-		if mustForget.Get(m.Identity()) {
-			p.Advice = append(p.Advice, Advice{"to continue, first", seen.ForgetCommand(j.Group)})
-			skip.When = "and then also"
-		}
-		if seen.Holder != nil {
-			skip.When = "to skip; slot stays"
-		}
-		p.Advice = append(p.Advice, skip)
-		if seen.IsDownForHealth() {
-			p.Advice = append(p.Advice, Advice{"then, to not count it", seen.ForgetCommand(j.Group)})
+		giveUp := Advice{"to give up on it", slots.GiveUpCommand(j.Group, m.Name)}
+		switch {
+		case p.Reasons.Has(reason.Standby) && m.State == rollout.Failed: // a skip would leave the bad version on the standbys
+			p.Advice = append(p.Advice, Advice{"to cancel the rollout", slots.Locksmithctl("rollout cancel", j.ID)})
+		case seen.Holder != nil && seen.IsLostOrFailed():
+			p.Advice = append(p.Advice, Advice{"to skip; slot stays", j.command("skip", m)}, giveUp)
+		case seen.Holder != nil:
+			p.Advice = append(p.Advice, Advice{"to skip; slot stays", j.command("skip", m)})
+		case seen.IsDownForHealth():
+			p.Advice = append(p.Advice, giveUp)
+		case !isAwaited.Get(m.Identity()):
+			p.Advice = append(p.Advice, Advice{without, j.command("skip", m)})
+		case j.view.MayWithdraw(stored.Get(m.Identity()), distributions):
+			p.Advice = append(p.Advice, Advice{without, seen.ForgetCommand(j.Group)})
+		default:
+			p.Advice = append(p.Advice, giveUp)
 		}
 	}
 }

@@ -71,6 +71,8 @@ type State struct {
 	Unhealthy   reason.Reason `json:"unhealthy,omitzero"`    // why a canary holds back later stages
 	GapEnd      time.Time     `json:"gap_end,omitzero"`      // when the last gap ended
 
+	Probation Probation `json:"probation,omitzero"` // of an ephemeral machine
+
 	JobWait handover.JobWait `json:"job_wait,omitzero"` // how long the current request has waited for running jobs
 
 	Answer Answer `json:"answer,omitzero"` // what the sentinel command, a trigger, has last said
@@ -95,6 +97,12 @@ type Outage struct {
 	BootID string        `json:"boot_id"`         // in which it began
 	Undone time.Time     `json:"undone,omitzero"` // when the agent first gave up the reboot
 	Why    reason.Reason `json:"why,omitzero"`    // why it last gave up
+}
+
+// Probation lasts from the grant of a slot until the machine has been back in service for a while.
+type Probation struct {
+	IsOn bool      `json:"is_on"`
+	Back time.Time `json:"back,omitzero"` // when the machine was back in service; zero until then
 }
 
 // Cancellation is a shutdown -c. It is persisted, because an upgrade of the package restarts the agent.
@@ -234,6 +242,9 @@ func (j *Journal) HasLostState(r *slots.Record) bool {
 
 // SetOutage saves that the machine may be out of service, or with the zero value that its slot has ended.
 func (j *Journal) SetOutage(o Outage) { set(j, &j.Outage, o) }
+
+// SetProbation saves how far the probation is, or with the zero value that it has ended.
+func (j *Journal) SetProbation(p Probation) { set(j, &j.Probation, p) }
 
 // SetUnhealthy saves why a canary is not healthy, or with the zero value that it is.
 func (j *Journal) SetUnhealthy(why reason.Reason) { set(j, &j.Unhealthy, why) }

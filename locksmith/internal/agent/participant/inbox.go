@@ -87,7 +87,7 @@ func (p *Participant) readAssignments(ctx context.Context, now time.Time) error 
 	assignments, revision, err := p.openInbox().Read(ctx, func(id string) *rollout.Target {
 		t := p.find(id)
 		if t == nil {
-			return &rollout.Target{ID: p.Self.ID, Hostname: p.Self.Hostname}
+			return &rollout.Target{ID: p.Self.ID, Hostname: p.Self.Hostname, Stage: p.Self.Stage}
 		}
 
 		// A finished task needs no news, unless it has a relapse that a cancel or a skip would end.

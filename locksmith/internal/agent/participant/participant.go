@@ -183,6 +183,8 @@ func (p *Participant) whyNot(t *task, now time.Time) (rollout.State, reason.List
 		return rollout.Refused, because(reason.RolloutRefused, refusal)
 	case t.Target.Skipped != nil:
 		return rollout.Waiting, because(reason.RolloutEnded, "the machine was skipped")
+	case t.IsLeftBehind(&t.Progress, now):
+		return rollout.Waiting, because(reason.RolloutEnded, "the machine was forgotten, and the rollout is done without it")
 	case r.Paused != nil:
 		return rollout.Waiting, because(reason.RolloutPaused, "")
 	case len(staggered) > 0 && !t.awaitsStage():
@@ -253,7 +255,8 @@ func (p *Participant) saveTasks() { p.Warn("cannot save the rollouts", p.save(p.
 // Report writes the progress of each task to the store, unless the store has it already.
 func (p *Participant) Report(ctx context.Context) error {
 	for _, t := range p.Tasks {
-		if !t.isCurrent || t.isReported() {
+		hasNews := !t.isReported() || t.MustRejoin(&t.Progress, time.Now())
+		if !t.isCurrent || !hasNews {
 			continue
 		}
 
@@ -267,7 +270,7 @@ func (p *Participant) Report(ctx context.Context) error {
 
 		err := p.InStore(ctx, func(ctx context.Context) error {
 			ok, err := p.openInbox().Report(ctx, &t.Assignment, t.Progress)
-			if !ok { // an operator has retried or skipped the machine
+			if !ok { // an operator has retried or skipped the machine, or it has come too late to rejoin
 				p.Expire()
 			}
 			return err

@@ -76,6 +76,13 @@ func (p *Presence) findMember(ctx context.Context, now time.Time, timeout time.D
 	return err
 }
 
+// IsEphemeral reports whether the setting machine.ephemeral applies. It does only on a machine that is known to run no member of
+// the store.
+func (p *Presence) IsEphemeral() bool {
+	runsNoMember := p.Member == "" && !p.memberAt.IsZero()
+	return p.Settings.Machine.Ephemeral && runsNoMember
+}
+
 // DoubtMember makes the next report find the member again.
 func (p *Presence) DoubtMember() { p.memberAt = time.Time{} }
 
@@ -101,7 +108,7 @@ func (p *Presence) Report(ctx context.Context, s slots.Status, now time.Time) (e
 	if now.Sub(p.memberAt) >= MemberPoll && !isUrgent {
 		err = p.findMember(ctx, now, setup.StoreTimeout)
 	}
-	s.Member = p.Member
+	s.Member, s.Ephemeral = p.Member, p.IsEphemeral()
 
 	// An unhealthy machine compares each time, because a restore must not make it look healthy.
 	isSame := p.Waiter.HasReported(s)

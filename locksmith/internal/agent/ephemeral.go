@@ -1,0 +1,43 @@
+package agent
+
+import (
+	"time"
+
+	"github.com/coordd/coordd/locksmith/internal/agent/journal"
+	"github.com/coordd/coordd/locksmith/internal/reason"
+)
+
+// An ephemeral machine comes and goes, so the monitor forgets it as soon as it is missing. But if it vanishes right after the agent has
+// rebooted or updated it, that may have killed it, and the other machines must not follow. So the machine is on probation for a while,
+// and its entry in the list says so. Only its own agent ends the probation. That proves that the machine was alive then, and needs no
+// comparison with the clock of the monitor.
+
+// minProbation is how long the probation lasts once the machine is back in service, unless the soak time is longer.
+const minProbation = 15 * time.Minute
+
+// WhyNotEphemeral says that the setting machine.ephemeral is refused on the machine of a member.
+func WhyNotEphemeral(member string) reason.Reason {
+	return reason.New(reason.Settings, "machine.ephemeral is refused, because this machine runs member "+member+" of the store: remove the setting")
+}
+
+// isOnProbation reports whether an ephemeral machine must not be forgotten. An agent that is starting does not know that yet.
+func (a *Agent) isOnProbation() bool {
+	return a.Settings.Machine.Ephemeral && (a.state == Starting || a.journal.Probation.IsOn)
+}
+
+// trackProbation begins and ends the probation, after each step.
+func (a *Agent) trackProbation(now time.Time) {
+	p := a.journal.Probation
+	switch {
+	case !a.Settings.Machine.Ephemeral:
+		p = journal.Probation{}
+	case a.slot() != nil, a.journal.IsDrained():
+		p = journal.Probation{IsOn: true}
+	case !p.IsOn:
+	case p.Back.IsZero(), p.Back.After(now): // it has just returned, or the clock was set back
+		p.Back = now.UTC()
+	case a.canary.KnowsSoak() && now.Sub(p.Back) >= max(minProbation, a.canary.Soak):
+		p = journal.Probation{}
+	}
+	a.journal.SetProbation(p)
+}

@@ -1,0 +1,142 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/coordd/coordd/locksmith/operator/plan"
+	"github.com/coordd/coordd/locksmith/rollout"
+	"github.com/coordd/coordd/locksmith/slots"
+)
+
+// Three things can make a group wait for a machine: its slot, its part in a rollout, and its entry in the list. Forget ends the last
+// and, where that is harmless, the second. GiveUp ends all three.
+
+// Forgotten is a machine that nobody waits for anymore. Its field Forgotten says that it is alive and unhealthy, and stays listed.
+type Forgotten struct {
+	*slots.Machine
+	Remarks
+}
+
+// Forget removes a missing machine from the list of the group, or makes others stop waiting for an unhealthy one.
+// Its errors include those of [plan.FindForgettable].
+func (a *Actions) Forget(ctx context.Context, name, reason string) (*Forgotten, error) {
+	now := time.Now()
+	entry, err := plan.FindForgettable(ctx, a.Group, name, now)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.Group.Forget(ctx, *entry, a.Reports.Store().Withdraw, a.By, reason, now); err != nil {
+		return nil, err
+	}
+
+	result := &Forgotten{Machine: entry}
+	if entry.Forgotten || a.Reports.IsDryRun() {
+		return result, nil
+	}
+	assignments, _, _ := a.Reports.Store().AssignmentsOf(ctx, entry) // none without the permission or an answer
+	for _, part := range assignments {
+		if id := part.Rollout.ID; part.IsAwaited(now) {
+			result.Warnings = append(result.Warnings, "rollout "+id+" still waits for "+entry.Name()+", because that machine has begun "+
+				"or is the last canary of its distribution. To continue without it, run: "+slots.Locksmithctl("rollout skip --id "+id, entry.Name()))
+		}
+	}
+	return result, nil
+}
+
+// GiveUp skips a lost or failed machine in its rollouts, releases its slots, and forgets it. It returns [slots.ErrNotMissing] for a
+// machine that is alive and has not failed. The machine stays listed until the last step, so an interrupted call can be repeated.
+func (a *Actions) GiveUp(ctx context.Context, name, reason string) (*Forgotten, error) {
+	d := a.decision(reason)
+	fleet, err := a.Group.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	m, entry, err := plan.FindListed(fleet, a.Group.Name(), name, d.At)
+	if err != nil {
+		return nil, err
+	}
+	assignments, _, err := a.Reports.Store().AssignmentsOf(ctx, entry)
+	if err != nil {
+		return nil, err
+	}
+
+	// A machine that works with its slot is not in trouble, whatever an earlier rollout says.
+	hasFailed := m.Holder == nil && slices.ContainsFunc(assignments, func(part rollout.Assignment) bool { return part.HasFailed(d.At) })
+	if !m.IsLostOrFailed() && !hasFailed {
+		return nil, fmt.Errorf("%w: the agent of %q is alive, and the machine has not failed; if it has crashed, wait a minute",
+			slots.ErrNotMissing, name)
+	}
+
+	result := &Forgotten{Machine: entry}
+	if err := a.skipEverywhere(ctx, assignments, d, &result.Remarks); err != nil {
+		return nil, err
+	}
+	if err := a.unlockEverywhere(ctx, fleet, m, d, &result.Remarks); err != nil {
+		return nil, err
+	}
+
+	isAlive := m.State != ""
+	if !a.Reports.IsDryRun() { // in which the slot is still there
+		err = a.Group.Forget(ctx, *entry, a.Reports.Store().Withdraw, a.By, reason, d.At)
+	}
+	switch {
+	case isAlive && errors.Is(err, slots.ErrNotMissing): // it is healthy, so nobody waits for it now
+		entry.Forgotten = false
+	case err != nil:
+		return nil, fmt.Errorf("the machine is skipped and has no slot, but is not forgotten: %w", err)
+	default:
+		entry.Forgotten = isAlive
+	}
+	return result, nil
+}
+
+// skipEverywhere skips a machine in each rollout that waits for it, or in which its failure is open.
+func (a *Actions) skipEverywhere(ctx context.Context, assignments []rollout.Assignment, d rollout.Decision, remarks *Remarks) error {
+	for _, part := range assignments {
+		if !part.IsAwaited(d.At) && !part.HasFailed(d.At) {
+			continue
+		}
+
+		v, err := a.Reports.Store().Read(ctx, &part.Rollout, nil)
+		if err != nil {
+			return err
+		}
+		machines := slices.DeleteFunc(slices.Clone(v.Targets), func(m rollout.Machine) bool { return !m.Identity().Is(part.Target.Identity()) })
+		if err := a.Reports.Store().Skip(ctx, v, machines, d); err != nil {
+			return err
+		}
+		remarks.Notes = append(remarks.Notes, "Rollout "+v.ID+" skips "+part.Target.Name()+".")
+		remarks.Warnings = append(remarks.Warnings, failedPackages(v, machines)...)
+	}
+	return nil
+}
+
+// unlockEverywhere releases the slots that a machine has in the snapshot, also those of restarts. A later grant has another fence, and stays.
+func (a *Actions) unlockEverywhere(ctx context.Context, fleet *slots.Snapshot, m *plan.Machine, d rollout.Decision, remarks *Remarks) error {
+	held, err := a.Group.FindAll(ctx, m.ID)
+	if err != nil {
+		return err
+	}
+
+	for _, o := range fleet.Down() {
+		isOwn := o.IsOfGroup(a.Group.Name()) && o.Identity().Is(m.Identity())
+		if o.Slot == nil || !isOwn {
+			continue
+		}
+		i := slices.IndexFunc(held, func(s *slots.Slot) bool { return s.Record.Group == o.Slot.Group && s.Fence() == o.Slot.Fence })
+		if i < 0 { // it has ended meanwhile
+			continue
+		}
+
+		if err := held[i].Unlock(ctx, d.By, d.Reason, d.At); err != nil {
+			return err
+		}
+		remarks.Notes = append(remarks.Notes, "Its slot of group "+o.Slot.Group+" is free.")
+		remarks.Warnings = append(remarks.Warnings, a.unfinishedUpdate(ctx, o.Slot)...)
+	}
+	return nil
+}
