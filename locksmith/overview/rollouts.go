@@ -2,11 +2,14 @@ package overview
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/operator/plan"
 	"github.com/coordd/coordd/locksmith/operator/report"
 	"github.com/coordd/coordd/locksmith/rollout"
 	"github.com/coordd/coordd/locksmith/slots"
@@ -71,6 +74,26 @@ func (o *Overview) addRollout(r *report.Report) {
 		}
 		o.Problems = append(o.Problems, p)
 	}
+}
+
+// addExpired adds the problems that an expired update has left. p is the plan of its group, or nil if that has no machines anymore.
+func (o *Overview) addExpired(ctx context.Context, store *rollout.Store, r *rollout.Rollout, p *plan.Plan, now time.Time) error {
+	if p == nil {
+		return nil
+	}
+
+	v, err := store.Read(ctx, r, nil)
+	if damage, ok := errors.AsType[*slots.DamagedError](err); ok {
+		o.Problems = append(o.Problems, report.Problem{
+			Code: report.UpdateExpired, Group: r.Group, Subject: r.ID, Why: "its key " + damage.Key + " cannot be read: " + damage.Why,
+		})
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	o.Problems = append(o.Problems, report.DiagnoseExpired(v, p, now)...)
+	return nil
 }
 
 // addDamagedRollout adds a rollout that has an unreadable key. It counts as stuck.

@@ -194,6 +194,8 @@ var troubles = []struct {
 	{report.SettingsInvalid, finding(report.SettingsInvalid), "x of group web"},
 	{report.TriggerFails, finding(report.TriggerFails), "x of group web"},
 	{report.RebootOverdue, finding(report.RebootOverdue), "14d"},
+	{report.UpdateOverdue, finding(report.UpdateOverdue), "no update for more than 14d"},
+	{report.UpdateExpired, finding(report.UpdateExpired), "group web, rollout x"},
 	{report.RebootsPaused, finding(report.RebootsPaused), "group web"},
 	{report.RecordDamaged, finding(report.RecordDamaged), "key x"},
 	{report.MemberShared, finding(report.MemberShared), "mend x"},
