@@ -70,6 +70,9 @@ var changes = map[string]change{
 
 	"Members and agents before e50cfaa0 are not supported": {test: "TestMemberThatIsTooOldIsCutOff"},
 	"Summaries count every machine that is down":           {test: "TestSummaryNamesFullLimits"},
+
+	"A rollout continues without a forgotten machine":              {test: "TestRolloutContinuesWithoutAForgottenMachine"},
+	"The status reports a patch night that has expired unfinished": {test: "TestExpiredNight"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.

@@ -65,6 +65,8 @@ func TestWrongSettings(t *testing.T) {
 		{"machine: {stage: 1.5}", `:1: machine.stage: "1.5" is not a whole number`},
 		{"machine: {stage: -1}", ":1: machine.stage: -1 must be from 0 to 99"},
 		{"machine: {stage: 99999999999999999999}", ":1: machine.stage: "},
+		{"machine: {ephemeral: true, stage: 0}", ":1: machine.stage: a machine with machine.ephemeral"},
+		{"machine: {ephemeral: true, store_member: n1}", ":1: machine.ephemeral: a member of the store cannot come and go"},
 		{"machine: {priority: -1}", ":1: machine.priority: -1 must be"},
 		{"machine:\n  group: {{ role }}", ":2: machine.group: {{ … }} is a variable that nothing has replaced"},
 		{"machine: {group: [a]}", ":1: machine.group: expected a text"},

@@ -147,22 +147,13 @@ func (s *Store) stageOf(id string, pending *mvccpb.KeyValue) int {
 	return stage
 }
 
-// Report stores the machine's progress, and lets a withdrawn machine rejoin. It returns false if the target has changed or is gone,
-// or if the rollout is done before the machine has rejoined: then read it again.
+// Report stores the machine's progress. It returns false if the target has changed or is gone: then read it again.
 func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, error) {
 	s, id := in.store, a.Rollout.ID
-	conditions := []clientv3.Cmp{unchanged(s.targets(id)+a.Target.path(), a.Target.modified)}
 	ops := []clientv3.Op{clientv3.OpPut(s.progress(id)+a.Target.path(), encode(p))}
-
-	rejoins := a.MustRejoin(&p, time.Now())
-	if rejoins && !p.hasBegun() {
-		conditions = append(conditions, exists(s.pending(id)).WithPrefix())
-	}
-	changesPending := p.State == Done || p.HoldsBack || a.Reported.State == Done || a.Reported.HoldsBack
-	if rejoins || changesPending {
+	if p.State == Done || p.HoldsBack || a.Reported.State == Done || a.Reported.HoldsBack {
 		ops = append(ops, s.putPending(id, &a.Target, &p)...)
 	}
-
 	ops = append(ops, s.putLateRecord(a, &p)...)
 	if a.Reported.Attempt != p.Attempt {
 		ops = append(ops, s.putRetry(&a.Rollout, &a.Target)...)
@@ -170,9 +161,9 @@ func (in *Inbox) Report(ctx context.Context, a *Assignment, p Progress) (bool, e
 	if p.State == Done || p.State == Failed || p.HoldsBack { // what was begun can be finished, or stopped
 		ctx = coordv1.WithReserve(ctx)
 	}
-	ok, err := s.commit(ctx, conditions, ops...)
+	ok, err := s.commit(ctx, []clientv3.Cmp{unchanged(s.targets(id)+a.Target.path(), a.Target.modified)}, ops...)
 	if ok {
-		a.Reported, a.isWithdrawn = p, a.isWithdrawn && !rejoins
+		a.Reported = p
 	}
 	return ok, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/slots"
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 )
 
@@ -112,7 +113,7 @@ func (v *View) MayWithdraw(m *Machine, distributions machine.Index[string]) bool
 	return !isFollowed
 }
 
-// MustRejoin reports whether the machine was withdrawn, and its next report has to make it pending again. A machine that has begun
+// MustRejoin reports whether the machine was withdrawn, and has to call [Inbox.Rejoin]. A machine that has begun
 // nevertheless, as its progress p tells, always rejoins: what becomes of it must show.
 func (a *Assignment) MustRejoin(p *Progress, now time.Time) bool {
 	return a.isWithdrawn && (p.hasBegun() || a.Rollout.IsActive(now))
@@ -121,6 +122,22 @@ func (a *Assignment) MustRejoin(p *Progress, now time.Time) bool {
 // IsLeftBehind reports whether the machine was withdrawn, and has returned too late to take part.
 func (a *Assignment) IsLeftBehind(p *Progress, now time.Time) bool {
 	return a.isWithdrawn && !a.MustRejoin(p, now)
+}
+
+// Rejoin makes a withdrawn machine with the progress p pending again. It returns false if the target has changed, or if the other
+// machines have finished the rollout meanwhile: then read the assignment again.
+func (in *Inbox) Rejoin(ctx context.Context, a *Assignment, p *Progress) (bool, error) {
+	s, id := in.store, a.Rollout.ID
+	conditions := []clientv3.Cmp{unchanged(s.targets(id)+a.Target.path(), a.Target.modified)}
+	if !p.hasBegun() {
+		conditions = append(conditions, exists(s.pending(id)).WithPrefix())
+	}
+
+	ok, err := s.commit(coordv1.WithReserve(ctx), conditions, s.putPending(id, &a.Target, p)...)
+	if ok {
+		a.isWithdrawn = false
+	}
+	return ok, err
 }
 
 // setWithdrawnApart moves the withdrawn machines of a view from Targets to Withdrawn. pending has the rollout's pending keys.

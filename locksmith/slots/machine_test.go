@@ -119,6 +119,7 @@ func TestList(t *testing.T) {
 			"the monitor forgets":                   testMonitorForgets,
 			"the monitor lists earlier releases":    testMonitorLists,
 			"the monitor yields to a return":        testMonitorRaces,
+			"the monitor forgets ephemeral ones":    testMonitorForgetsEphemeral,
 			"metrics":                               testMetrics,
 		} {
 			t.Run(name, func(t *testing.T) { test(t, newGroupAlone(t, client)) })

@@ -142,6 +142,30 @@ func testMonitorForgets(t *testing.T, g *Group) {
 	}
 }
 
+func testMonitorForgetsEphemeral(t *testing.T, g *Group) {
+	acquire(t, g, "holder")
+	for _, s := range []Status{{ID: "failed", State: AgentFailed}, {ID: "holder"}, {ID: "just updated", OnProbation: true}, {ID: "spot"}} {
+		s.Stage, s.Ephemeral = MaxStage, true
+		boot(t, g, s).crash()
+	}
+	boot(t, g, Status{ID: "server"}).crash()
+
+	m := newFakeMonitor(t, g)
+	var withdrawn []string
+	m.rollouts.Withdraw = func(_ context.Context, gone *Machine, _ time.Time) ([]clientv3.Cmp, []clientv3.Op, error) {
+		withdrawn = append(withdrawn, gone.ID)
+		return nil, nil, nil
+	}
+	m.run(statusTTL - time.Second) // its agent may be about to report
+	wantAbsent(t, g, "failed silent, just updated silent, server silent, spot silent")
+
+	m.run(time.Hour)
+	wantAbsent(t, g, "failed missing, just updated missing, server missing")
+	if listed := snapshot(t, g).group(g.Name()).Machines; len(listed) != 4 || strings.Join(withdrawn, ", ") != "spot" {
+		t.Errorf("the list is %+v, want the holder too; withdrawn are %q", listed, withdrawn)
+	}
+}
+
 func testMonitorLists(t *testing.T, g *Group) {
 	report := func() clientv3.LeaseID {
 		lease := newLease(t, g.client)

@@ -139,8 +139,6 @@ example no-reboot 'locksmithctl plan'
 for lease in $(as_root lease list | tail -n +2); do # the lease of web-3 would last another minute
 	if as_root lease timetolive --keys "$lease" | grep "$(<$fleet/web-3/machine-id)"; then as_root lease revoke "$lease"; fi
 done
-example no-reboot 'locksmithctl unlock'
-shows 'web-3 .*(silent|missing)'
 example no-reboot 'locksmithctl forget'
 example no-reboot 'locksmithctl policy --dead-holder'
 example windows-and-limits 'locksmithctl policy --count-missing=false'

@@ -139,7 +139,7 @@ func (m *simulated) Hooks(_ context.Context, side string, variables map[string]s
 }
 func (m *simulated) Running(context.Context) machine.Release {
 	running := m.running
-	running.Distribution = "debian" // every real machine reports one
+	running.Distribution = cmp.Or(running.Distribution, "debian") // every real machine reports one
 	return running
 }
 func (m *simulated) SetPlaceholder(context.Context) error {
@@ -202,6 +202,7 @@ type world struct {
 	units    *simulatedUnits
 
 	candidates handover.Candidates
+	ephemeral  bool
 }
 
 // restart replaces the agent with a new one, as after a boot or a restart of the agent.
@@ -214,7 +215,7 @@ func (w *world) restart() {
 	}
 	settings := &config.Config{
 		Health: w.health, Blockers: config.Blockers{Users: w.users}, Poll: time.Second, Reboot: config.Reboot{BackOff: time.Minute, Reason: w.reason},
-		Rollouts: w.allowed, Hooks: w.hooks,
+		Rollouts: w.allowed, Hooks: w.hooks, Machine: config.Machine{Ephemeral: w.ephemeral},
 	}
 	var units participant.Units
 	if w.units != nil {

@@ -253,10 +253,13 @@ func (p *Participant) saveOrFail(tasks []*task, now time.Time) error {
 func (p *Participant) saveTasks() { p.Warn("cannot save the rollouts", p.save(p.StateDir)) }
 
 // Report writes the progress of each task to the store, unless the store has it already.
-func (p *Participant) Report(ctx context.Context) error {
+func (p *Participant) Report(ctx context.Context, now time.Time) error {
+	if err := p.rejoin(ctx, now); err != nil {
+		return err
+	}
+
 	for _, t := range p.Tasks {
-		hasNews := !t.isReported() || t.MustRejoin(&t.Progress, time.Now())
-		if !t.isCurrent || !hasNews {
+		if !t.isCurrent || t.isReported() {
 			continue
 		}
 
@@ -270,13 +273,32 @@ func (p *Participant) Report(ctx context.Context) error {
 
 		err := p.InStore(ctx, func(ctx context.Context) error {
 			ok, err := p.openInbox().Report(ctx, &t.Assignment, t.Progress)
-			if !ok { // an operator has retried or skipped the machine, or it has come too late to rejoin
+			if !ok { // an operator has retried or skipped the machine
 				p.Expire()
 			}
 			return err
 		})
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// rejoin makes the machine take part again in the rollouts from which it was withdrawn while it was absent.
+func (p *Participant) rejoin(ctx context.Context, now time.Time) error {
+	for _, t := range p.Tasks {
+		if !t.isCurrent || !t.MustRejoin(&t.Progress, now) {
+			continue
+		}
+		ok, err := setup.Read(ctx, p.Setup, func(ctx context.Context) (bool, error) {
+			return p.openInbox().Rejoin(ctx, &t.Assignment, &t.Progress)
+		})
+		if err != nil {
+			return err
+		}
+		if !ok {
+			p.Expire()
 		}
 	}
 	return nil
@@ -295,6 +317,6 @@ func (p *Participant) End(timeout time.Duration) {
 		p.saveTasks()
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		p.Warn("cannot report the progress of a rollout", p.Report(ctx))
+		p.Warn("cannot report the progress of a rollout", p.Report(ctx, time.Now()))
 	}
 }
