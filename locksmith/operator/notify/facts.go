@@ -99,10 +99,25 @@ func (f *findings) addPlan(p *plan.Plan, stuckAfter time.Duration) {
 // nameOf returns the name of the fact that a machine has a problem.
 func nameOf(p *report.Problem) string { return string(p.Kind) + p.Step }
 
+// impliedBy returns the names of the facts that people know once they are told of a problem. So they hear when a missing machine
+// begins to stop its group, but not that it is still missing when that has ended.
+func impliedBy(p *report.Problem) []string {
+	if p.Step == report.StepBlockade {
+		return []string{nameOf(p), string(p.Kind)}
+	}
+	return []string{nameOf(p)}
+}
+
 // addProblem adds the problem of a machine, unless a rollout tells about that machine.
 func (f *findings) addProblem(p *report.Problem) {
-	if !f.inRollout.Get(p.Identity()) {
-		f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(p), f.event(machineKind(p.Kind), "", "", *p))
+	if f.inRollout.Get(p.Identity()) {
+		return
+	}
+
+	scope := machineScope(p.Kind, p.ID, p.Hostname)
+	f.add(scope, nameOf(p), f.event(machineKind(p.Kind), "", "", *p))
+	for _, name := range impliedBy(p) {
+		f.add(scope, name, nil)
 	}
 }
 
@@ -241,15 +256,21 @@ func (f *findings) addTargets(r *report.Report, l *ledger) (news []*Event) {
 			continue
 		}
 
-		name := digest(p.ID, strings.ToLower(p.Hostname), nameOf(&p), fmt.Sprint(attempt))
+		inAttempt := func(name string) string {
+			return digest(p.ID, strings.ToLower(p.Hostname), name, fmt.Sprint(attempt))
+		}
+		name := inAttempt(nameOf(&p))
 		e := f.event(machineKind(p.Kind), r.ID, "", p)
 		f.add(rolloutScope(r.ID), name, e)
 		if !l.hasTold(rolloutScope(r.ID), name) {
 			news = append(news, e)
 		}
 
-		// The problem must not be told again when the machine leaves the rollout.
-		f.add(machineScope(p.Kind, p.ID, p.Hostname), nameOf(&p), nil)
+		// The problem must not be told again, not even when the machine leaves the rollout.
+		for _, implied := range impliedBy(&p) {
+			f.add(rolloutScope(r.ID), inAttempt(implied), nil)
+			f.add(machineScope(p.Kind, p.ID, p.Hostname), implied, nil)
+		}
 	}
 	return news
 }

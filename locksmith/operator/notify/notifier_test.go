@@ -65,6 +65,7 @@ func TestNotifier(t *testing.T) {
 		"stuck in one step, then in another": testStuckAgain,
 		"two machines with one cause":        testOneCause,
 		"a reinstalled machine":              testReinstalled,
+		"a missing machine stops its group":  testBlockade,
 		"many machines":                      testManyMachines,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -216,6 +217,40 @@ func testProblems(w *world) {
 	w.expect(second)
 	testenv.Must(w, w.web.Pause(w.Context(), slots.Pause{By: "ann", Reason: "I am on it", Since: w.now.Add(time.Second)}))
 	w.expect(second)
+}
+
+// testBlockade checks that people hear once that a missing machine stops its group, also if it does so only later.
+func testBlockade(w *world) {
+	const stops = "No other machine of group web can reboot or update until this one returns or is forgotten"
+	setMax := func(limit int) {
+		_, _, err := w.web.ChangePolicy(w.Context(), func(p *slots.Policy) { p.Max = &limit })
+		testenv.Must(w, err)
+	}
+	n := w.notifier("web")
+	w.alive("web-2", slots.Status{State: "idle"})
+	w.missing("web", "web-1")
+	w.expect(n, "machine_missing "+stops)
+	setMax(2)
+	w.expect(n)
+
+	// With a limit of 2, a holder that takes the other slot is no news.
+	w.alive("web-1", slots.Status{State: "idle"})
+	w.expect(n)
+	w.missing("web", "web-1")
+	if why := w.expect(n, "machine_missing web-1")[0].Problems[0].Why; strings.Contains(why, "can reboot") {
+		w.Errorf("with a free slot, the message is %q", why)
+	}
+	slot := w.goDown("web-2")
+	w.expect(n)
+	w.alive("web-2", slots.Status{State: "idle"})
+	testenv.Must(w, slot.ReleaseReturned(w.Context(), w.now))
+
+	setMax(1)
+	w.expect(n, "machine_missing "+stops)
+	for _, limit := range []int{1, 2, 1} {
+		setMax(limit)
+		w.expect(n)
+	}
 }
 
 func testShortFailure(w *world) {

@@ -42,7 +42,7 @@ func listMachines(s *slots.Snapshot, group string, down []*slots.Obstacle, now t
 		}
 	}
 	b.addAlive(Kept)
-	b.addAbsent(s.Absent(group))
+	b.addAbsent(s.Absent(group), s.Blockades(group, down))
 	b.addAlive(Settled)
 	return b.machines
 }
@@ -136,7 +136,7 @@ func (b *builder) addAlive(standing Progress) {
 }
 
 // addAbsent adds the machines whose agents do not respond.
-func (b *builder) addAbsent(absences []slots.Absence) {
+func (b *builder) addAbsent(absences []slots.Absence, blockades machine.Index[slots.Blockade]) {
 	if len(absences) == 0 {
 		return
 	}
@@ -153,6 +153,7 @@ func (b *builder) addAbsent(absences []slots.Absence) {
 		}
 		if a.Missing {
 			m.Standing, m.Since, m.LastSeen = Missing, a.Seen, a.Seen
+			m.Blockade = blockades.Get(a.Identity())
 			m.because(noAgent())
 		} else {
 			m.because(reason.New(reason.NoAgent, "its agent does not respond; no other agent has confirmed yet that it is missing"))

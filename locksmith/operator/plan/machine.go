@@ -73,6 +73,8 @@ type Machine struct {
 	OnProbation bool      `json:"-"` // see [slots.Status]
 	UpToDate    time.Time `json:"-"` // likewise
 
+	Blockade slots.Blockade `json:"-"` // in which a missing machine takes part
+
 	// Forget is the command that takes a silent or missing machine off the list.
 	Forget string `json:"forget_command,omitempty"`
 }

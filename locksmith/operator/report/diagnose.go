@@ -69,15 +69,8 @@ func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now
 	switch {
 	case m.Holder != nil:
 		return diagnoseHolder(m, stuckAfter, now)
-	case m.Standing == plan.Missing && m.HasNamesake:
-		p = machineProblem(MachineMissing, KindMissing, m, Advice{"if it was reinstalled", m.ForgetCommand(group)})
-		p.Because(reason.NoAgent, "its agent does not respond, but one with the same host name and another machine id does")
-	case m.Standing == plan.Missing && m.OnProbation:
-		p = machineProblem(MachineMissing, KindMissing, m, Advice{"if you know why it has gone", m.ForgetCommand(group)})
-		p.Because(reason.NoAgent, "it is ephemeral, but has vanished soon after its reboot or update, which may have broken it")
 	case m.Standing == plan.Missing:
-		p = machineProblem(MachineMissing, KindMissing, m, startAgent(), forgetAdvice(group, m))
-		p.Because(reason.NoAgent, "its agent does not respond: the machine is off or cut off, or the agent was turned off")
+		return diagnoseMissing(group, m)
 	case m.Standing == plan.Settled:
 		return diagnoseHealth(group, m, stuckAfter, now)
 	case m.AwaitsKernel() && now.After(limit):
@@ -106,6 +99,44 @@ func diagnoseUrgent(group string, m *plan.Machine, stuckAfter time.Duration, now
 		return nil
 	}
 	return p
+}
+
+// StepBlockade is the Step of a missing machine that stops its whole group.
+const StepBlockade = "blockade"
+
+// diagnoseMissing is diagnoseUrgent for a missing machine.
+func diagnoseMissing(group string, m *plan.Machine) *Problem {
+	finding := "its agent does not respond: the machine is off or cut off, or the agent was turned off"
+	advice := []Advice{startAgent(), forgetAdvice(group, m)}
+	switch {
+	case m.HasNamesake:
+		finding = "its agent does not respond, but one with the same host name and another machine id does"
+		advice = []Advice{{"if it was reinstalled", m.ForgetCommand(group)}}
+	case m.OnProbation:
+		finding = "it is ephemeral, but has vanished soon after its reboot or update, which may have broken it"
+		advice = []Advice{{"if you know why it has gone", m.ForgetCommand(group)}}
+	}
+
+	p := machineProblem(MachineMissing, KindMissing, m, advice...)
+	if m.Blockade.Machines > 0 {
+		finding += ". " + blockadeEffect(group, m.Blockade)
+		p.Step = StepBlockade
+	}
+	p.Because(reason.NoAgent, finding)
+	return p
+}
+
+// blockadeEffect says what a missing machine that takes part in a blockade means for the others.
+func blockadeEffect(group string, b slots.Blockade) string {
+	stopped := "group " + group
+	if b.OfCluster {
+		stopped = "any group"
+	}
+
+	if b.Machines == 1 {
+		return "No other machine of " + stopped + " can reboot or update until this one returns or is forgotten"
+	}
+	return "Several machines are missing, and no other machine of " + stopped + " can reboot or update until enough of them return or are forgotten"
 }
 
 // diagnoseLatent returns a problem that is not urgent, or not yet, or nil.

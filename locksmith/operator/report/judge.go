@@ -39,6 +39,8 @@ type judge struct {
 	openings  machine.Index[time.Time]     // when each machine's window first opens; the rollout's expiry if never
 	monitored bool                         // some agent is alive, and confirms that silent machines are missing
 
+	blockades map[string]machine.Index[slots.Blockade] // by group; a cache of blockadeOf
+
 	scenario plan.Scenario // the simulation that tells when the targets get their slots
 	goesOn   bool          // some target can continue without an operator
 	tooLate  []string      // the targets that cannot begin before the rollout expires
@@ -56,7 +58,7 @@ func newJudge(r *Report, v *rollout.View, fleet *slots.Snapshot) *judge {
 	j := &judge{
 		Report: r, view: v, fleet: fleet, stuckAfter: time.Duration(v.StuckAfterSeconds) * time.Second,
 		plan: plan.Of(fleet, v.Group, r.Now), planned: machine.Index[*plan.Machine]{},
-		pending:  machine.Index[*Machine]{},
+		pending: machine.Index[*Machine]{}, blockades: map[string]machine.Index[slots.Blockade]{},
 		openings: firstOpenings(fleet.Groups[v.Group], later(r.Now, r.Begins), v.Expires),
 	}
 	j.scenario = plan.Scenario{

@@ -22,7 +22,8 @@ func (j *judge) diagnoseObstacle(o *slots.Obstacle) *Problem {
 	}
 	if o.Cause == slots.Missing {
 		missing := &plan.Machine{ID: o.ID, Hostname: o.Hostname, Standing: plan.Missing, Since: o.Since, Forget: o.ForgetCommand()}
-		return diagnoseUrgent(o.Group, missing, j.stuckAfter, j.Now)
+		missing.Blockade = j.blockadeOf(o)
+		return diagnoseMissing(o.Group, missing)
 	}
 
 	seen := j.planned.Get(o.Identity())
@@ -37,6 +38,14 @@ func (j *judge) diagnoseObstacle(o *slots.Obstacle) *Problem {
 		return nil
 	}
 	return cmp.Or(j.diagnoseCanary(seen), j.diagnoseBinding(seen))
+}
+
+// blockadeOf returns the blockade of its own group in which a missing machine takes part.
+func (j *judge) blockadeOf(o *slots.Obstacle) slots.Blockade {
+	if _, isKnown := j.blockades[o.Group]; !isKnown {
+		j.blockades[o.Group] = j.fleet.Blockades(o.Group, j.fleet.Down())
+	}
+	return j.blockades[o.Group].Get(o.Identity())
 }
 
 // diagnoseCountedAsDown is diagnoseObstacle for an unhealthy machine that has no slot, but counts against the limit of machines that
