@@ -76,7 +76,7 @@ func newRootCommand(environ []string, args ...string) *cobra.Command {
 		}
 		help.AddGroup(root, id, title, built...)
 	}
-	group("look", "Show state:", statusCommand, withFlags(planCommand), explainCommand,
+	group("look", "Show state:", statusCommand, withFlags(planCommand), withFlags(updatesCommand), explainCommand,
 		withFlags(watchCommand), withFlags(historyCommand), withFlags(simulateCommand))
 	group("change", "Change state:", withFlags(lockCommand), withFlags(unlockCommand), withFlags(forgetCommand), setMaxCommand,
 		rolloutCommand, withFlags(policyCommand), withFlags(pauseCommand), withFlags(resumeCommand), withFlags(holdCommand), unholdCommand,

@@ -236,6 +236,8 @@ var table = []row{
 	{"POST /locksmith/v1/watch", `{"group": "web"}`, otherKeys},
 	{"GET /locksmith/v1/changes", ``, otherKeys},
 	{"POST /locksmith/v1/changes", `{}`, otherKeys},
+	{"GET /locksmith/v1/updates?group=web", ``, otherKeys},
+	{"POST /locksmith/v1/updates", `{"group": "web"}`, otherKeys},
 	{"GET /locksmith/v1/turns?group=web", ``, otherKeys},
 	{"POST /locksmith/v1/turns", `{"group": "web"}`, otherKeys},
 	{"GET /locksmith/v1/explain?machine=m9", ``, otherKeys.failing("no machine of the group")},

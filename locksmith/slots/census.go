@@ -45,6 +45,9 @@ func (a *Absence) Obstacle() *Obstacle {
 // Absent returns the silent and the missing machines of a group that have neither a slot nor a place in the queue, in key order.
 func (s *Snapshot) Absent(group string) []Absence { return s.census().absent(group) }
 
+// Unheard returns all listed machines of a group whose agents do not respond, also those with a slot or a place in the queue.
+func (s *Snapshot) Unheard(group string) []*Absence { return s.census().unheard[group] }
+
 // Down returns the machines that the limits count: the holders of all groups and, unless the policy opts out, the absent and the
 // unhealthy machines. A silent machine may well be up, but counts because a doubt must not allow a reboot.
 func (s *Snapshot) Down() []*Obstacle { return s.census().down() }

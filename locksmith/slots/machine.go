@@ -36,6 +36,9 @@ type Machine struct {
 	Ephemeral   bool `json:"ephemeral,omitempty"`    // as in its last status
 	OnProbation bool `json:"on_probation,omitempty"` // likewise
 
+	Updates     Updates   `json:"updates,omitzero"`      // as in its last status
+	WantedSince time.Time `json:"wanted_since,omitzero"` // likewise; also while the reboot waits for a rollout, unlike Wanted
+
 	Distribution string `json:"distribution,omitempty"`
 	Kernel       string `json:"kernel,omitempty"`
 	OS           string `json:"os,omitempty"`
@@ -85,6 +88,7 @@ func (m Machine) after(s *Status) Machine {
 	m.ID, m.Group, m.Hostname, m.Zone, m.Stage, m.Priority = s.ID, s.Group, s.Hostname, s.Zone, s.Stage, s.Priority
 	m.Member, m.Updated, m.Failed, m.Unhealthy = s.Member, s.Updated, s.State == AgentFailed, s.Unhealthy
 	m.Ephemeral, m.OnProbation, m.UpToDate = s.Ephemeral, s.OnProbation, s.UpToDate
+	m.Updates, m.WantedSince = s.Updates, s.WantedSince.UTC()
 	m.Wanted = ""
 	if s.asksForReboot() {
 		m.Wanted = s.Wanted

@@ -68,6 +68,9 @@ func (g *Group) reports(t *operation, lease clientv3.LeaseID, s Status) (status,
 	isUnknown, isDone := s.Undecided && s.Wanted == "", hasRebooted && holds
 	if isUnknown && !isDone && !s.Unhealthy {
 		s.Wanted = k.entry.Wanted
+		if !hasRebooted {
+			s.WantedSince = k.entry.WantedSince
+		}
 	}
 	s.Forgotten = k.entry.after(&s).Forgotten // a machine that an operator has forgotten stays so until it recovers
 

@@ -73,6 +73,8 @@ type Status struct {
 	Updated time.Time `json:"updated,omitzero"`
 	// UpToDate is when it last had all its updates or, until then, when its agent was first set to update it. Otherwise it is zero.
 	UpToDate time.Time `json:"up_to_date,omitzero"`
+	// Updates says when it last had a complete update, and what its last update has left out.
+	Updates Updates `json:"updates,omitzero"`
 	// Ephemeral says that the machine comes and goes, so that the monitor forgets it as soon as it is missing.
 	Ephemeral bool `json:"ephemeral,omitempty"`
 	// OnProbation says that an ephemeral machine has rebooted or updated recently. If it vanishes now, that may be the cause.

@@ -76,6 +76,7 @@ type handleFunc func(*request, context.Context) (any, error)
 var routes = map[string]route{
 	"groups":  {"GET, POST", "", (*request).groups},
 	"plan":    {"GET, POST", "group limit find", (*request).plan},
+	"updates": {"GET, POST", "group limit find", (*request).updates},
 	"watch":   {"GET, POST", "group", nil},
 	"changes": {"GET, POST", "", nil},
 	"turns":   {"GET, POST", "group", (*request).turns},

@@ -13,6 +13,7 @@ import (
 var purposes = map[string]string{
 	"groups":  "returns all groups, with their limits and holders",
 	"plan":    "returns the machines of a group in the order in which they reboot, as 'locksmithctl plan' does",
+	"updates": "returns the machines of a group by their last complete update, the oldest first, as 'locksmithctl updates' does",
 	"watch":   "streams the plan: immediately, and after each change",
 	"changes": "streams only the revision, which tells a client when to ask again",
 	"turns":   "estimates when the next machines get a slot",

@@ -37,6 +37,19 @@ func (q *request) plan(ctx context.Context) (any, error) {
 	return q.reports().Plan(ctx, q.in)
 }
 
+func (q *request) updates(ctx context.Context) (any, error) {
+	fleet, err := q.in.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	u := plan.UpdatesOf(fleet, q.Group)
+	if q.wantsExcerpt() {
+		return q.cutUpdates(u), nil
+	}
+	return u, nil
+}
+
 func (q *request) turns(ctx context.Context) (any, error) {
 	fleet, err := q.in.Snapshot(ctx)
 	if err != nil {

@@ -82,6 +82,8 @@ type State struct {
 	Updated time.Time `json:"updated,omitzero"` // when the last update ended
 	// UpToDate is when the machine last had all its updates: see [Journal.UpToDateAt].
 	UpToDate time.Time `json:"up_to_date,omitzero"`
+	// LastComplete is the last complete update. Unlike UpToDate, it never has a time at which no update has ended.
+	LastComplete slots.Occurrence `json:"last_complete,omitzero"`
 	// LastUpdate is the last update after which the machine has passed its checks.
 	LastUpdate Update `json:"last_update,omitzero"`
 	// TakenOver has the elected services that the canary need not move to itself again after its last update.
@@ -164,7 +166,10 @@ func (j *Journal) Save() {
 func (j *Journal) Load() {
 	if _, err := j.StateDir.ReadJSON(machineFile, &j.State); err != nil {
 		j.Warn("cannot read the state of this machine", err)
-		j.State = State{Drained: UnknownBoot}
+		j.State = State{Drained: UnknownBoot, LastComplete: slots.Occurrence{Known: slots.NotKnown}}
+	}
+	if j.LastComplete.Known == "" {
+		j.LastComplete = j.inferLastComplete()
 	}
 
 	j.isLoaded = true

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/line"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // This file keeps the progress of a package update, and the lists of packages and services that belong to it. An update can restart the
@@ -46,8 +47,8 @@ type Update struct {
 	NeedsRepair bool `json:"needs_repair,omitempty"`
 	// HasFailed says that this update has failed, even if an operator has accepted the failure.
 	HasFailed bool `json:"has_failed,omitempty"`
-	// IsIncomplete says that the package manager has left out updates that cannot be installed.
-	IsIncomplete bool `json:"is_incomplete,omitempty"`
+
+	Omissions
 
 	// EarlierShutdown is the time, in microseconds since 1970, of a shutdown that was scheduled before the update began, or 0.
 	EarlierShutdown int64 `json:"earlier_shutdown,omitempty"`
@@ -124,8 +125,9 @@ func (j *Journal) FinishUpdate() {
 
 // noteUpToDate notes that the last update has brought the machine up to date, unless it has failed or has left packages out.
 func (j *Journal) noteUpToDate() {
-	if !j.LastUpdate.HasFailed && !j.LastUpdate.IsIncomplete {
+	if j.LastUpdate.isComplete() {
 		j.UpToDate = j.Updated
+		j.LastComplete = slots.OccurredAt(j.Updated)
 	}
 }
 
@@ -139,6 +141,9 @@ func (j *Journal) UpToDateAt(now time.Time) time.Time {
 	const maxSkew = 24 * time.Hour // a time from a clock that was far ahead would keep the alert silent
 	if j.UpToDate.IsZero() || j.UpToDate.Sub(now) > maxSkew {
 		j.UpToDate = now.UTC()
+		if j.LastComplete.Known == slots.KnownTime { // it is from the same clock
+			j.LastComplete = slots.Occurrence{Known: slots.NotKnown}
+		}
 		j.Save()
 	}
 
@@ -146,8 +151,8 @@ func (j *Journal) UpToDateAt(now time.Time) time.Time {
 }
 
 // FinishEmptyUpdate saves an update that had nothing to install, and for which the machine has stayed in service.
-func (j *Journal) FinishEmptyUpdate(unit string, isIncomplete bool, now time.Time) {
-	j.LastUpdate = Update{Unit: unit, BootID: j.BootID, UndrainsFirst: j.LastUpdate.UndrainsFirst, IsIncomplete: isIncomplete}
+func (j *Journal) FinishEmptyUpdate(unit string, omitted Omissions, now time.Time) {
+	j.LastUpdate = Update{Unit: unit, BootID: j.BootID, UndrainsFirst: j.LastUpdate.UndrainsFirst, Omissions: omitted}
 	j.Updated = now.UTC()
 	j.noteUpToDate()
 	j.Save()

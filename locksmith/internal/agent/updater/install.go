@@ -211,7 +211,7 @@ func (u *Updater) end(ctx context.Context, result update.Result, now time.Time) 
 	var findings rollout.Findings
 	if report, ok := u.Machine.PackageManager(record.Unit).Installation(); ok {
 		record.Cause = line.Of(report.Error, maxError)
-		record.IsIncomplete = len(report.Uninstallable) > 0
+		record.Omissions = journal.OmissionsOf(report.Uninstallable, report.KeptBack)
 		u.Journal.SetPackages(journal.NotRestarted, report.OldCode)
 		u.saveDaemons(u.addEarlier(u.Journal.Daemons(), report.Restarted))
 		findings = findingsOf(&report)

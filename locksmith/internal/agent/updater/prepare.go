@@ -345,7 +345,7 @@ func (u *Updater) FinishIfUpToDate(ctx context.Context, now time.Time) {
 
 	u.notePackages(ctx)
 	u.Journal.SetPackages(journal.ByUpdate, nil)
-	u.Journal.FinishEmptyUpdate(p.unit, len(p.plan.Uninstallable) > 0, now)
+	u.Journal.FinishEmptyUpdate(p.unit, journal.OmissionsOf(p.plan.Uninstallable, p.plan.KeptBack), now)
 	u.Participant.FinishUpToDate(p.rolloutID, p.unit, findingsOf(&p.plan), now)
 }
 

@@ -16,6 +16,7 @@ import {requireUnchanged} from "./seen.js";
 import {begin, load, orRole, toRead} from "./state.js";
 import {term} from "./terms.js";
 import {nameOf} from "./timeline.js";
+import {showUpdates} from "./updates.js";
 
 export const title = "Reboots";
 export const letter = "r";
@@ -47,8 +48,10 @@ const events = {
   forgotten: "was forgotten", hold: "was put on hold", unhold: "is not on hold any more",
 };
 
-export function show(main, {place, options: {machine}}) {
+export function show(main, {place, options: {machine, view}}) {
   const group = toText(place) || defaultGroup;
+  if (view === "updates") return showUpdates(main, group);
+
   const signal = begin(draw);
   const needs = () => [toRead(rebootKeys), orRole(operatorRole)];
   const read = (what, request = {}) => call(`locksmith/v1/${what}`, {group, ...request}, signal);
@@ -79,7 +82,8 @@ export function show(main, {place, options: {machine}}) {
   function draw() {
     render(main,
       el("div", {class: "title"}, el("h1", {}, title), planned.value && actions(group, planned.value)),
-      el("p", {class: "lead"}, "Machines of a ", term("group"), " reboot in turn, so that enough of them are always up."),
+      el("p", {class: "lead"}, "Machines of a ", term("group"), " reboot in turn, so that enough of them are always up. ",
+        el("a", {href: link("reboots", fromText(group), {view: "updates"})}, "See which are behind with updates")),
       changes.view(() => planned.view((plan) => [above(choice("reboots", plan.groups, group), findings(problemsOf(group))),
         sizeOf(plan) === 0 && !history.value?.length && !pauseOf(plan) ? history.view(() => noMachines(group)) : [
           above(summary(plan), needed(plan)),
