@@ -25,26 +25,39 @@ type Forgotten struct {
 // Its errors include those of [plan.FindForgettable].
 func (a *Actions) Forget(ctx context.Context, name, reason string) (*Forgotten, error) {
 	now := time.Now()
-	entry, err := plan.FindForgettable(ctx, a.Group, name, now)
+	fleet, err := a.Group.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.Group.Forget(ctx, *entry, a.Reports.Store().Withdraw, a.By, reason, now); err != nil {
+	entry, err := plan.FindForgettable(fleet, a.Group.Name(), name, now)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.Group.Forget(ctx, *entry, a.Reports.Store().Withdrawal(fleet), a.By, reason, now); err != nil {
 		return nil, err
 	}
 
 	result := &Forgotten{Machine: entry}
-	if entry.Forgotten || a.Reports.IsDryRun() {
-		return result, nil
-	}
-	assignments, _, _ := a.Reports.Store().AssignmentsOf(ctx, entry) // none without the permission or an answer
-	for _, part := range assignments {
-		if id := part.Rollout.ID; part.IsAwaited(now) {
-			result.Warnings = append(result.Warnings, "rollout "+id+" still waits for "+entry.Name()+", because that machine has begun "+
-				"or is the last canary of its distribution. To continue without it, run: "+slots.Locksmithctl("rollout skip --id "+id, entry.Name()))
-		}
+	if !entry.Forgotten {
+		result.Warnings = a.stillPending(ctx, entry, fleet, now)
 	}
 	return result, nil
+}
+
+// stillPending warns of the rollouts that keep waiting for a machine although it is forgotten. It needs an answer and the permission.
+func (a *Actions) stillPending(ctx context.Context, m *slots.Machine, fleet *slots.Snapshot, now time.Time) (warnings []string) {
+	assignments, _, _ := a.Reports.Store().AssignmentsOf(ctx, m)
+	for _, part := range assignments {
+		if !part.IsAwaited(now) {
+			continue
+		}
+		if why, _ := a.Reports.Store().WhyKept(ctx, &part, fleet, now); why != "" {
+			id := part.Rollout.ID
+			warnings = append(warnings, "rollout "+id+" still waits for "+m.Name()+", because "+why+". "+
+				"To continue without it, run: "+slots.Locksmithctl("rollout skip --id "+id, m.Name()))
+		}
+	}
+	return warnings
 }
 
 // GiveUp skips a lost or failed machine in its rollouts, releases its slots, and forgets it. It returns [slots.ErrNotMissing] for a
@@ -71,17 +84,22 @@ func (a *Actions) GiveUp(ctx context.Context, name, reason string) (*Forgotten, 
 			slots.ErrNotMissing, name)
 	}
 
+	// A machine that is alive stays in the rollouts that have yet to begin: they may repair it, and may need it as a canary.
+	isAlive := m.State != ""
+	if isAlive {
+		assignments = slices.DeleteFunc(assignments, func(part rollout.Assignment) bool { return part.Rollout.IsScheduled(d.At) })
+	}
+
 	result := &Forgotten{Machine: entry}
-	if err := a.skipEverywhere(ctx, assignments, d, &result.Remarks); err != nil {
+	if err := a.skipEverywhere(ctx, assignments, fleet, d, &result.Remarks); err != nil {
 		return nil, err
 	}
 	if err := a.unlockEverywhere(ctx, fleet, m, d, &result.Remarks); err != nil {
 		return nil, err
 	}
 
-	isAlive := m.State != ""
 	if !a.Reports.IsDryRun() { // in which the slot is still there
-		err = a.Group.Forget(ctx, *entry, a.Reports.Store().Withdraw, a.By, reason, d.At)
+		err = a.Group.Forget(ctx, *entry, a.Reports.Store().Withdrawal(fleet), a.By, reason, d.At)
 	}
 	switch {
 	case isAlive && errors.Is(err, slots.ErrNotMissing): // it is healthy, so nobody waits for it now
@@ -95,7 +113,7 @@ func (a *Actions) GiveUp(ctx context.Context, name, reason string) (*Forgotten, 
 }
 
 // skipEverywhere skips a machine in each rollout that waits for it, or in which its failure is open.
-func (a *Actions) skipEverywhere(ctx context.Context, assignments []rollout.Assignment, d rollout.Decision, remarks *Remarks) error {
+func (a *Actions) skipEverywhere(ctx context.Context, assignments []rollout.Assignment, fleet *slots.Snapshot, d rollout.Decision, remarks *Remarks) error {
 	for _, part := range assignments {
 		if !part.IsAwaited(d.At) && !part.HasFailed(d.At) {
 			continue
@@ -111,8 +129,28 @@ func (a *Actions) skipEverywhere(ctx context.Context, assignments []rollout.Assi
 		}
 		remarks.Notes = append(remarks.Notes, "Rollout "+v.ID+" skips "+part.Target.Name()+".")
 		remarks.Warnings = append(remarks.Warnings, failedPackages(v, machines)...)
+		remarks.Warnings = append(remarks.Warnings, unprotected(v, machines, fleet, d.At)...)
 	}
 	return nil
+}
+
+// unprotected warns that the rest of an active rollout continues although some machines have not proved it to be safe.
+func unprotected(v *rollout.View, skipped []rollout.Machine, fleet *slots.Snapshot, now time.Time) (warnings []string) {
+	if !v.IsActive(now) || v.Pending <= len(skipped) {
+		return nil
+	}
+
+	stop := ". To stop them, run: " + slots.Locksmithctl("rollout pause", v.ID)
+	for _, m := range skipped {
+		switch {
+		case m.Progress.Update.Result == rollout.UpdateFailed: // failedPackages says more
+		case m.HasBegun():
+			warnings = append(warnings, "the "+v.Action()+" may have broken "+m.Name()+", and the other machines now follow"+stop)
+		case v.IsLastCanary(&m, v.Entries(fleet)):
+			warnings = append(warnings, m.Name()+" was the last canary of its distribution, so later stages now go without one"+stop)
+		}
+	}
+	return warnings
 }
 
 // unlockEverywhere releases the slots that a machine has in the snapshot, also those of restarts. A later grant has another fence, and stays.
@@ -123,10 +161,15 @@ func (a *Actions) unlockEverywhere(ctx context.Context, fleet *slots.Snapshot, m
 	}
 
 	for _, o := range fleet.Down() {
-		isOwn := o.IsOfGroup(a.Group.Name()) && o.Identity().Is(m.Identity())
-		if o.Slot == nil || !isOwn {
+		if o.Slot == nil || !o.IsOfGroup(a.Group.Name()) {
 			continue
 		}
+		// The plan knows the slot of a machine that its reboot has renamed, but has only one slot for each machine.
+		isInPlan := m.Holder != nil && m.Holder.Fence == o.Slot.Fence
+		if !isInPlan && !o.Identity().Is(m.Identity()) {
+			continue
+		}
+
 		i := slices.IndexFunc(held, func(s *slots.Slot) bool { return s.Record.Group == o.Slot.Group && s.Fence() == o.Slot.Fence })
 		if i < 0 { // it has ended meanwhile
 			continue

@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -20,8 +21,15 @@ import (
 // list also withdraws it: it deletes the machine's pending key. Unlike a skip, that needs no operator's permission, so the monitor
 // can do it, and the machine can undo it. If it returns while the rollout is active, it writes its key again and takes part.
 
-// Withdraw is the [slots.Withdrawal] for the rollouts of this store. A user who may not read rollouts withdraws nothing.
-func (s *Store) Withdraw(ctx context.Context, m *slots.Machine, now time.Time) (conditions []clientv3.Cmp, ops []clientv3.Op, err error) {
+// Withdrawal returns the [slots.Withdrawal] for the rollouts of this store, given a recent snapshot. A user who may not read
+// rollouts withdraws nothing.
+func (s *Store) Withdrawal(fleet *slots.Snapshot) slots.Withdrawal {
+	return func(ctx context.Context, m *slots.Machine, now time.Time) ([]clientv3.Cmp, []clientv3.Op, error) {
+		return s.withdraw(ctx, m, fleet, now)
+	}
+}
+
+func (s *Store) withdraw(ctx context.Context, m *slots.Machine, fleet *slots.Snapshot, now time.Time) (conditions []clientv3.Cmp, ops []clientv3.Op, err error) {
 	assignments, revision, err := s.AssignmentsOf(ctx, m)
 	if storeerr.Is(err, rpctypes.ErrPermissionDenied) {
 		return nil, nil, nil
@@ -36,11 +44,11 @@ func (s *Store) Withdraw(ctx context.Context, m *slots.Machine, now time.Time) (
 		if !a.IsAwaited(now) {
 			continue
 		}
-		mayGo, err := s.mayWithdraw(ctx, &a)
+		why, err := s.WhyKept(ctx, &a, fleet, now)
 		if err != nil {
 			return nil, nil, err
 		}
-		if mayGo {
+		if why == "" {
 			conditions = append(conditions, unchanged(s.progress(a.Rollout.ID)+a.Target.path(), a.reported))
 			ops = append(ops, clientv3.OpDelete(s.pendingKey(a.Rollout.ID, &a.Target)))
 		}
@@ -59,58 +67,77 @@ func (a *Assignment) IsAwaited(now time.Time) bool {
 	return a.Rollout.IsActive(now) && !isOut && a.Reported.State != Done
 }
 
-// mayWithdraw reads what [View.MayWithdraw] needs, and asks it.
-func (s *Store) mayWithdraw(ctx context.Context, a *Assignment) (bool, error) {
-	m := &Machine{Target: a.Target, Progress: a.Reported}
-	if m.Stage == a.Rollout.LastStage { // nobody follows it, so the other machines do not matter
-		return (&View{Rollout: a.Rollout}).MayWithdraw(m, nil), nil
+// WhyKept reads what [View.WhyKept] needs for one assignment, and asks it.
+func (s *Store) WhyKept(ctx context.Context, a *Assignment, fleet *slots.Snapshot, now time.Time) (why string, err error) {
+	// A fleet may lose ephemeral machines all the time. They are in the last stage, where the other machines seldom matter.
+	v := &View{Rollout: a.Rollout}
+	if a.Target.Stage < v.LastStage || v.Pending == 1 {
+		v, err = s.Read(ctx, &a.Rollout, nil)
 	}
-
-	v, err := s.Read(ctx, &a.Rollout, nil)
 	if _, isDamaged := errors.AsType[*slots.DamagedError](err); isDamaged {
-		return false, nil
+		return "its records cannot be read", nil
 	}
 	if err != nil {
-		return false, err
+		return "", err
 	}
-	fleet, err := slots.NewFleet(s.client, s.prefix).Snapshot(ctx)
-	if err != nil {
-		return false, err
-	}
-	return v.MayWithdraw(m, v.Distributions(fleet)), nil
+	return v.WhyKept(&Machine{Target: a.Target, Progress: a.Reported}, v.Entries(fleet), now), nil
 }
 
-// Distributions returns the distribution of each listed machine of the rollout's group.
-func (r *Rollout) Distributions(fleet *slots.Snapshot) machine.Index[string] {
-	all := machine.Index[string]{}
+// Entries returns the list of the rollout's group.
+func (r *Rollout) Entries(fleet *slots.Snapshot) machine.Index[*slots.Machine] {
+	all := machine.Index[*slots.Machine]{}
 	if group := fleet.Groups[r.Group]; group != nil {
-		for _, m := range group.Machines {
-			all.Set(m.Identity(), m.Distribution)
+		for i := range group.Machines {
+			all.Set(group.Machines[i].Identity(), &group.Machines[i])
 		}
 	}
 	return all
 }
 
-// MayWithdraw reports whether the rollout can go on without an absent machine, although no operator has skipped it. It cannot if the
-// machine has begun, because the rollout may have broken it. Nor can it if a later stage would then have no canary of the machine's
-// distribution.
-func (v *View) MayWithdraw(m *Machine, distributions machine.Index[string]) bool {
-	if m.Progress.hasBegun() {
-		return false
-	}
+// WhyKept returns why only an operator's skip can take an absent machine out of the rollout, or "" if forgetting it withdraws it.
+func (v *View) WhyKept(m *Machine, entries machine.Index[*slots.Machine], now time.Time) string {
+	entry := cmp.Or(entries.Get(m.Identity()), &slots.Machine{})
+	isDone := func(other Machine) bool { return other.Progress.State == Done }
+	isHeldBack := v.Paused != nil || v.IsScheduled(now)
 
-	own, isFollowed := distributions.Get(m.Identity()), false
+	switch {
+	case m.Progress.hasBegun():
+		return "it has begun, and the rollout may have broken it"
+	case entry.Protocol < slots.ProtocolRejoins: // it would act after the rollout is done, when nobody can stop that
+		return "its agent is of an earlier release"
+	case v.IsLastCanary(m, entries):
+		return "it is the last canary of its distribution"
+	// Without its last pending machine the rollout is done. That must neither end a pause, nor hide that nothing has happened.
+	case v.Pending == 1 && (isHeldBack || !slices.ContainsFunc(v.Targets, isDone)):
+		return "no other machine is left"
+	}
+	return ""
+}
+
+// IsLastCanary reports whether a machine of a later stage would have no canary without m. A canary has the same distribution and
+// platform. A machine whose platform is unknown may need m, and is no substitute for it.
+func (v *View) IsLastCanary(m *Machine, entries machine.Index[*slots.Machine]) bool {
+	own := cmp.Or(entries.Get(m.Identity()), &slots.Machine{})
+	isFollowed := slices.ContainsFunc(v.Withdrawn, func(other Machine) bool { return other.Stage > m.Stage }) // it may return
+
 	for i := range v.Targets {
-		switch other := &v.Targets[i]; {
-		case other.path() == m.path(), other.Skipped != nil:
-		case distributions.Get(other.Identity()) != own:
-		case other.Stage <= m.Stage: // it is a canary for all that follow m
-			return true
-		case other.Progress.State != Done:
+		other := &v.Targets[i]
+		if other.path() == m.path() || other.Skipped != nil {
+			continue
+		}
+
+		entry := entries.Get(other.Identity())
+		isKnown := entry != nil && entry.Protocol >= slots.ProtocolRejoins
+		isAlike := isKnown && entry.Distribution == own.Distribution && entry.Platform == own.Platform
+		switch {
+		case other.Stage <= m.Stage && isAlike: // it is a canary for all that follow m
+			return false
+		case other.Stage <= m.Stage, other.Progress.State == Done:
+		case isAlike, !isKnown:
 			isFollowed = true
 		}
 	}
-	return !isFollowed
+	return isFollowed
 }
 
 // MustRejoin reports whether the machine was withdrawn, and has to call [Inbox.Rejoin]. A machine that has begun
@@ -158,3 +185,6 @@ func (s *Store) setWithdrawnApart(v *View, pending []*mvccpb.KeyValue) {
 	v.Machines -= len(v.Withdrawn)
 	v.Pending -= len(v.Withdrawn)
 }
+
+// HasBegun reports whether the machine has drained, updated, gone down or failed in its rollout.
+func (m *Machine) HasBegun() bool { return m.Progress.hasBegun() }

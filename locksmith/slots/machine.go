@@ -35,11 +35,13 @@ type Machine struct {
 
 	Ephemeral   bool `json:"ephemeral,omitempty"`    // as in its last status
 	OnProbation bool `json:"on_probation,omitempty"` // likewise
+	Protocol    int  `json:"protocol,omitempty"`     // likewise
 
 	Updates     Updates   `json:"updates,omitzero"`      // as in its last status
 	WantedSince time.Time `json:"wanted_since,omitzero"` // likewise; also while the reboot waits for a rollout, unlike Wanted
 
 	Distribution string `json:"distribution,omitempty"`
+	Platform     string `json:"platform,omitempty"`
 	Kernel       string `json:"kernel,omitempty"`
 	OS           string `json:"os,omitempty"`
 	KernelBefore string `json:"kernel_before,omitempty"` // before the last reboot
@@ -87,7 +89,7 @@ func (m Machine) after(s *Status) Machine {
 
 	m.ID, m.Group, m.Hostname, m.Zone, m.Stage, m.Priority = s.ID, s.Group, s.Hostname, s.Zone, s.Stage, s.Priority
 	m.Member, m.Updated, m.Failed, m.Unhealthy = s.Member, s.Updated, s.State == AgentFailed, s.Unhealthy
-	m.Ephemeral, m.OnProbation, m.UpToDate = s.Ephemeral, s.OnProbation, s.UpToDate
+	m.Ephemeral, m.OnProbation, m.UpToDate, m.Protocol = s.Ephemeral, s.OnProbation, s.UpToDate, s.Protocol
 	m.Updates, m.WantedSince = s.Updates, s.WantedSince.UTC()
 	m.Wanted = ""
 	if s.asksForReboot() {
@@ -99,7 +101,7 @@ func (m Machine) after(s *Status) Machine {
 
 	// A status that does not know these leaves them as they are.
 	m.BootID, m.Kernel, m.OS = cmp.Or(s.BootID, m.BootID), cmp.Or(s.Kernel, m.Kernel), cmp.Or(s.OS, m.OS)
-	m.Distribution = cmp.Or(s.Distribution, m.Distribution)
+	m.Distribution, m.Platform = cmp.Or(s.Distribution, m.Distribution), cmp.Or(s.Platform, m.Platform)
 	return m
 }
 

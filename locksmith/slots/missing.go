@@ -21,6 +21,10 @@ import (
 func (m *monitor) review(s *Snapshot) (due []monitorWrite) {
 	c, heard, unsaved := s.census(), map[string]time.Time{}, map[int64]time.Time{}
 	m.awaitReturns(c)
+	if m.rollouts.Withdrawal != nil {
+		m.withdraw = m.rollouts.Withdrawal(s)
+	}
+
 	for _, name := range c.names {
 		g, view := m.fleet.sibling(name), s.Groups[name]
 		entries := map[string]Machine{}
@@ -123,11 +127,13 @@ func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsa
 }
 
 // mustRemember reports whether only an operator may forget a missing machine: it has failed, or later stages may wait for it.
+// Ephemeral machines do not count for that. They follow all others, and one of them would keep the group from forgetting any machine.
 func (v *GroupView) mustRemember(m *Machine) bool {
 	isAwaited := m.Wanted != "" || m.Unhealthy
 	return m.Failed || slices.ContainsFunc(v.Machines, func(later Machine) bool {
 		mayWait := isAwaited || later.Wanted != ""
-		return mayWait && later.Stage > m.Stage
+		follows := later.Stage > m.Stage && !later.Ephemeral
+		return mayWait && follows
 	})
 }
 
@@ -222,7 +228,7 @@ func (m *monitor) forget(g *Group, missing Machine, mark missingMark, policy Pol
 
 		t.trim()
 		why := fmt.Sprintf("missing for %v", human.Duration(time.Duration(policy.ForgetAfterSeconds)*time.Second))
-		return g.forgets(t, &missing, m.rollouts.Withdraw, "forget-after", why, m.now())
+		return g.forgets(t, &missing, m.withdraw, "forget-after", why, m.now())
 	}, "a missing machine is forgotten")
 }
 
@@ -233,6 +239,6 @@ func (m *monitor) forgetEphemeral(g *Group, gone Machine) monitorWrite {
 			return nil, nil
 		}
 		t.trim()
-		return g.forgets(t, &gone, m.rollouts.Withdraw, "machine.ephemeral", "it is gone", m.now())
+		return g.forgets(t, &gone, m.withdraw, "machine.ephemeral", "it is gone", m.now())
 	}, "")
 }

@@ -40,7 +40,8 @@ const (
 // RolloutDuties is what the monitor does for rollouts. The packages that know them are built on this one, so the caller of
 // [Group.Monitor] supplies the functions. Each may be nil.
 type RolloutDuties struct {
-	Withdraw Withdrawal
+	// Withdrawal returns the one for the machines that a round forgets.
+	Withdrawal func(fleet *Snapshot) Withdrawal
 	// Observe gets the fleet in each round. It must not change the snapshot, and should seldom take long.
 	Observe func(ctx context.Context, fleet *Snapshot, now time.Time)
 }
@@ -85,6 +86,7 @@ type monitor struct {
 	now   func() time.Time
 
 	rollouts RolloutDuties
+	withdraw Withdrawal // of the current round
 
 	candidate *election.Candidate
 	mirror    *mirror.Mirror // of the fleet, while this agent is elected

@@ -152,7 +152,7 @@ func testMonitorForgetsEphemeral(t *testing.T, g *Group) {
 
 	m := newFakeMonitor(t, g)
 	var withdrawn []string
-	m.rollouts.Withdraw = func(_ context.Context, gone *Machine, _ time.Time) ([]clientv3.Cmp, []clientv3.Op, error) {
+	m.withdraw = func(_ context.Context, gone *Machine, _ time.Time) ([]clientv3.Cmp, []clientv3.Op, error) {
 		withdrawn = append(withdrawn, gone.ID)
 		return nil, nil, nil
 	}
@@ -164,6 +164,14 @@ func testMonitorForgetsEphemeral(t *testing.T, g *Group) {
 	if listed := snapshot(t, g).group(g.Name()).Machines; len(listed) != 4 || strings.Join(withdrawn, ", ") != "spot" {
 		t.Errorf("the list is %+v, want the holder too; withdrawn are %q", listed, withdrawn)
 	}
+}
+
+func testEphemeralMachineKeepsNobodyListed(t *testing.T, g *Group) {
+	setPolicy(t, g, Policy{ForgetAfterSeconds: 60})
+	boot(t, g, Status{ID: "spot", Stage: MaxStage, Ephemeral: true, Wanted: "a kernel"})
+	boot(t, g, Status{ID: "server", Wanted: "a kernel"}).crash()
+	newFakeMonitor(t, g).run(10 * time.Minute)
+	wantAbsent(t, g, "")
 }
 
 func testMonitorLists(t *testing.T, g *Group) {

@@ -34,7 +34,7 @@ func (g *Group) Report(ctx context.Context, lease clientv3.LeaseID, s Status) er
 	if err := checkName("machine id", s.ID); err != nil {
 		return err
 	}
-	s.Group = g.group
+	s.Group, s.Protocol = g.group, ProtocolRejoins
 	s.CountsUnhealthy, s.CountsByDefault = true, true // these tell readers that the agent is not outdated
 
 	t := g.begin(ctx, "report status of "+s.ID)

@@ -37,6 +37,10 @@ type Status struct {
 	OS     string `json:"os,omitempty"`     // name and release of the operating system
 	// Distribution is the ID of os-release(5).
 	Distribution string `json:"distribution,omitempty"`
+	// Platform is equal on machines that get the same packages.
+	Platform string `json:"platform,omitempty"`
+	// Protocol is set by Report. It says what others may expect of the agent. That of release e50cfaa0 has 0.
+	Protocol int `json:"protocol,omitempty"`
 	// Unhealthy says that the machine's checks fail while it has no slot. Later stages wait, and their soak begins again when it ends.
 	Unhealthy bool `json:"unhealthy,omitempty"`
 	// Severity is above 0 if the checks of an unhealthy or failed machine have been failing for a while, without a break.
@@ -84,6 +88,9 @@ type Status struct {
 	// Rollouts is what the agent allows rollouts to do. It is nil if the agent does not say.
 	Rollouts *Consent `json:"rollouts,omitempty"`
 }
+
+// ProtocolRejoins is the first [Status.Protocol] of agents that notice when they have been withdrawn from a rollout.
+const ProtocolRejoins = 1
 
 // AgentState is the state of an agent's state machine, as operators see it. docs/reference/agent.md explains each.
 type AgentState string

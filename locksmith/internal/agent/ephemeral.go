@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"time"
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
@@ -20,6 +21,27 @@ func WhyNotEphemeral(member string) reason.Reason {
 	return reason.New(reason.Settings, "machine.ephemeral is refused, because this machine runs member "+member+" of the store: remove the setting")
 }
 
+// startEphemeral puts an ephemeral machine into service without checking its boot, and reports whether it has. Such a check could take a
+// slot or fail, and either would stop the group once the machine is switched off again. It is for a machine that has no slot and is not
+// drained. On probation, the machine starts like any other.
+func (a *Agent) startEphemeral(ctx context.Context, now time.Time) (isIdle bool, err error) {
+	if !a.Settings.Machine.Ephemeral || a.journal.Probation.IsOn {
+		return false, nil
+	}
+	if err := a.presence.FindMember(ctx, now); err != nil || !a.presence.IsEphemeral() {
+		return false, err
+	}
+
+	if a.bootCheck.IsUnchecked() {
+		a.bootCheck.End()
+	}
+	if a.journal.Upgrade.IsDone(a.BootID) {
+		a.journal.SetUpgrade(journal.Upgrade{})
+	}
+	a.transition(Idle, now)
+	return true, nil
+}
+
 // isOnProbation reports whether an ephemeral machine must not be forgotten. An agent that is starting does not know that yet.
 func (a *Agent) isOnProbation() bool {
 	return a.Settings.Machine.Ephemeral && (a.state == Starting || a.journal.Probation.IsOn)
@@ -31,11 +53,11 @@ func (a *Agent) trackProbation(now time.Time) {
 	switch {
 	case !a.Settings.Machine.Ephemeral:
 		p = journal.Probation{}
-	case a.slot() != nil, a.journal.IsDrained():
+	case a.journal.IsDrained():
 		p = journal.Probation{IsOn: true}
 	case !p.IsOn:
-	case p.Back.IsZero(), p.Back.After(now): // it has just returned, or the clock was set back
-		p.Back = now.UTC()
+	case p.BootID != a.BootID, p.Back.After(now): // it has just returned or has crashed since, or the clock was set back
+		p.Back, p.BootID = now.UTC(), a.BootID
 	case a.canary.KnowsSoak() && now.Sub(p.Back) >= max(minProbation, a.canary.Soak):
 		p = journal.Probation{}
 	}

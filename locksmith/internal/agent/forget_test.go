@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/e2e/testenv"
+	"github.com/coordd/coordd/locksmith/internal/machine"
 	"github.com/coordd/coordd/locksmith/internal/reason"
 	"github.com/coordd/coordd/locksmith/internal/window"
 	"github.com/coordd/coordd/locksmith/operator"
@@ -145,20 +146,65 @@ func TestLastCanaryStaysInItsRollout(t *testing.T) {
 	})
 }
 
-func TestCanaryOfAnotherDistributionIsNoSubstitute(t *testing.T) {
-	inRollouts(t, func(debian *world) {
-		canary, later := debian.peer("canary", 0), debian.peer("later", 1)
-		for _, w := range []*world{canary, later} {
-			w.machine.running.Distribution = "fedora"
-			w.comeBack()
-		}
-		atPresent(debian, canary, later)
-		debian.startRollout(rollout.Request{})
+func TestCanaryOfAnotherKindIsNoSubstitute(t *testing.T) {
+	for name, kind := range map[string]machine.Release{"distribution": {Distribution: "fedora"}, "platform": {Platform: "debian trixie arm64"}} {
+		t.Run(name, func(t *testing.T) {
+			inRollouts(t, func(other *world) {
+				canary, later := other.peer("canary", 0), other.peer("later", 1)
+				for _, w := range []*world{canary, later} {
+					w.machine.running = kind
+					w.comeBack()
+				}
+				atPresent(other, canary, later)
+				other.startRollout(rollout.Request{})
 
-		canary.vanish()
-		canary.forget()
-		debian.rebootsAndReturns()
+				canary.vanish()
+				canary.forget()
+				other.rebootsAndReturns()
+				later.rebooted(0)
+			})
+		})
+	}
+}
+
+func TestMachineWithAnEarlierAgentStaysInItsRollout(t *testing.T) {
+	withCanaries(t, func(_ *rollout.Rollout, canary, gone, later *world) {
+		_, err := gone.client.Put(t.Context(), "test/"+t.Name()+"/machines/web/gone/gone", `{"distribution":"debian"}`)
+		testenv.Must(t, err)
+		if warnings := gone.forget(); !strings.Contains(warnings, "its agent is of an earlier release") {
+			t.Errorf("forget warns %q", warnings)
+		}
+		canary.rebootsAndReturns()
 		later.rebooted(0)
+	})
+}
+
+func TestForgettingEndsNoRolloutTooEarly(t *testing.T) {
+	t.Run("paused", func(t *testing.T) {
+		inPair(t, func(done, gone *world) {
+			atPresent(done, gone)
+			r := done.startRollout(rollout.Request{})
+			done.rebootsAndReturns()
+			_, err := done.actions().PauseRollout(t.Context(), r.ID, "a bad kernel")
+			testenv.Must(t, err)
+
+			gone.vanish()
+			gone.forget()
+			done.machine.wanted = []string{"libc"}
+			done.rebooted(1)
+		})
+	})
+	t.Run("not begun", func(t *testing.T) {
+		inRollouts(t, func(w *world) {
+			atPresent(w)
+			w.startRollout(rollout.Request{NotBefore: w.now.Add(time.Hour)})
+			w.vanish()
+			w.forget()
+
+			w.comeBack()
+			w.now = w.now.Add(time.Hour)
+			w.rebooted(1)
+		})
 	})
 }
 
@@ -202,8 +248,11 @@ func TestGivingUpIsOneCommand(t *testing.T) {
 				trouble(canary)
 				later.rebooted(0)
 
-				_, err := later.actions().GiveUp(t.Context(), "one", "it is broken")
+				result, err := later.actions().GiveUp(t.Context(), "one", "it is broken")
 				testenv.Must(t, err)
+				if warnings := strings.Join(result.Warnings, "\n"); !strings.Contains(warnings, "rollout pause "+r.ID) {
+					t.Errorf("the warnings are %q", warnings)
+				}
 				later.rebootsAndReturns()
 				later.wantReport(r, report.Done, "1 of 2 done, 1 skipped")
 			})
@@ -261,11 +310,29 @@ func TestEphemeralMachineIsOnProbation(t *testing.T) {
 
 func TestEphemeralMachineTakesNoSlotForItsOwnBoot(t *testing.T) {
 	inEphemeral(t, func(w *world) {
-		w.machine.sick = "it is still booting"
+		w.machine.wanted, w.machine.blocks = []string{"a kernel"}, reason.List{{Code: reason.Users, Detail: "somebody is logged in"}}
+		w.settle()
+
+		w.machine.sick = "somebody has removed nginx"
 		w.boot()
 		w.settle()
+		w.later(8 * time.Hour)
 		w.phases()
-		w.mayVanish(true)
+		if w.mayVanish(true); w.entry().Failed {
+			t.Error("the machine has failed, so it will not be forgotten")
+		}
+	})
+}
+
+func TestCrashRestartsTheProbation(t *testing.T) {
+	inEphemeral(t, func(w *world) {
+		w.updating()
+		w.endUpdate("", "curl 2")
+		w.now = w.now.Add(time.Hour)
+		w.boot()
+		w.settle()
+		w.later(time.Minute)
+		w.mayVanish(false)
 	})
 }
 

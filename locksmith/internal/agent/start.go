@@ -66,6 +66,12 @@ func (a *Agent) startInGroup(ctx context.Context, now time.Time) error {
 		return nil
 	}
 
+	if do == noAction {
+		if isIdle, err := a.startEphemeral(ctx, now); isIdle || err != nil {
+			return err
+		}
+	}
+
 	// A machine without a slot may have crashed, or somebody has rebooted it by hand.
 	if slot == nil {
 		if err := a.bootCheck.RecoverFromRestore(ctx); err != nil {
@@ -116,17 +122,11 @@ const bootedAlone = "the machine has booted without the agent"
 
 // noteBootWithoutSlot deals with a boot after a crash or a reboot by hand. It has the machine verified if others rely on its
 // health. That is so if the policy has a soak time, because later stages must not follow a broken canary. It is also so if the
-// policy counts missing machines as down: then this machine takes a slot until it is healthy. Nobody relies on an ephemeral machine.
+// policy counts missing machines as down: then this machine takes a slot until it is healthy.
 func (a *Agent) noteBootWithoutSlot(ctx context.Context, now time.Time) error {
 	isNewBoot := a.journal.IsFirst || a.bootCheck.IsUnchecked() // the first agent of a boot may have ended without the store's answer
 	if !isNewBoot || a.journal.BootBefore(a.BootID) == "" {
 		return nil
-	}
-
-	if a.Settings.Machine.Ephemeral {
-		if err := a.presence.FindMember(ctx, now); err != nil || a.presence.IsEphemeral() {
-			return err
-		}
 	}
 
 	terms, err := setup.Read(ctx, &a.Setup, func(ctx context.Context) (slots.Terms, error) { return a.Group.Terms(ctx) })

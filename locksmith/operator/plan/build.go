@@ -165,7 +165,7 @@ func (b *builder) addAbsent(absences []slots.Absence, blockades machine.Index[sl
 			m.because(reason.New(reason.Unhealthy, "it was not healthy after its reboot or update"))
 		}
 		if a.OnProbation {
-			m.note("it is ephemeral, but is not forgotten so soon after its reboot or update")
+			m.note("it is ephemeral, but has vanished soon after its reboot or update")
 		}
 		if m.Down {
 			m.note("it counts as down")

@@ -17,22 +17,17 @@ import (
 // FindForgettable returns the list entry of the silent, missing or unhealthy machine with this id or host name. A reinstalled machine
 // has two entries with one name, and the one whose agent does not respond is chosen. If the name belongs only to machines that cannot
 // be forgotten, the error is [slots.ErrNotMissing]. If it fits no machine or several, the error is a [*NameError].
-func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.Time) (*slots.Machine, error) {
-	s, err := g.Snapshot(ctx)
-	if err != nil {
-		return nil, err
-	}
-
+func FindForgettable(s *slots.Snapshot, group, name string, now time.Time) (*slots.Machine, error) {
 	var found []slots.Machine
-	for _, a := range s.Absent(g.Name()) {
+	for _, a := range s.Absent(group) {
 		if isCalled(a.ID, a.Hostname, name) {
 			a.Forgotten = false // in the result, Forgotten means that the machine stays listed, and an absent one does not
 			found = append(found, a.Machine)
 		}
 	}
-	machines := named(Of(s, g.Name(), now).Machines, name)
+	machines := named(Of(s, group, now).Machines, name)
 	if len(found) == 0 && len(machines) > 0 {
-		found = forgettable(s.Groups[g.Name()], machines)
+		found = forgettable(s.Groups[group], machines)
 	}
 
 	switch {
@@ -45,7 +40,7 @@ func FindForgettable(ctx context.Context, g *slots.Group, name string, now time.
 		}
 		return nil, nameError(name, candidates)
 	case machines[0].Holder != nil && machines[0].Holder.TakenBy == slots.TakenByAgent && machines[0].IsLostOrFailed():
-		return nil, fmt.Errorf("%w: %q holds a slot; to release it too, run: %s", slots.ErrNotMissing, name, slots.GiveUpCommand(g.Name(), name))
+		return nil, fmt.Errorf("%w: %q holds a slot; to release it too, run: %s", slots.ErrNotMissing, name, slots.GiveUpCommand(group, name))
 	case machines[0].Holder != nil:
 		return nil, fmt.Errorf("%w: %q holds a slot; %s", slots.ErrNotMissing, name, machines[0].Holder.HowToRelease())
 	}

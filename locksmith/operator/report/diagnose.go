@@ -31,7 +31,7 @@ const triggerGrace = 5 * time.Minute
 func Diagnose(group string, m *plan.Machine, stuckAfter time.Duration, now time.Time) (problems []Problem) {
 	p := diagnoseUrgent(group, m, stuckAfter, now)
 	if p != nil && hasDiedWithSlot(m) {
-		p.Advice = append(p.Advice, Advice{"if it is gone for good", slots.GiveUpCommand(group, m.Name())})
+		p.Advice = append(p.Advice, Advice{"to give up on it, and risk the next one", slots.GiveUpCommand(group, m.Name())})
 	}
 
 	switch {

@@ -47,7 +47,10 @@ func DiagnoseExpired(v *rollout.View, p *plan.Plan, now time.Time) (problems []P
 	if len(undone) == 0 {
 		return nil
 	}
-	status := Advice{"for details", slots.Locksmithctl("rollout status", r.ID)}
+	advice := []Advice{
+		{"for details", slots.Locksmithctl("rollout status", r.ID)},
+		{"to update the group now", "locksmithctl rollout start --group " + input.ShellWord(r.Group) + " --update"},
+	}
 
 	// r.Problems has the machines that have failed.
 	standstill, isCurrent := r.standstill(v)
@@ -60,7 +63,7 @@ func DiagnoseExpired(v *rollout.View, p *plan.Plan, now time.Time) (problems []P
 		problems = append(problems, Problem{
 			Code: UpdateExpired, Group: r.Group, Subject: r.ID, Since: r.Expires,
 			Why:    r.Summary + ": " + cmp.Or(cause, "no agent has recorded why"),
-			Advice: []Advice{status, {"to update now", "locksmithctl rollout start --group " + input.ShellWord(r.Group) + " --update"}},
+			Advice: advice,
 		})
 	}
 
@@ -68,10 +71,8 @@ func DiagnoseExpired(v *rollout.View, p *plan.Plan, now time.Time) (problems []P
 		if since := cmp.Or(m.UpToDate, m.Updated); !since.IsZero() && now.Sub(since) > OverdueAfter {
 			problems = append(problems, Problem{
 				Code: UpdateOverdue, Group: r.Group, Subject: m.Name(), ID: m.ID, Hostname: m.Hostname, Since: since.Add(OverdueAfter),
-				Why: fmt.Sprintf("it has had no complete update since %s, and rollout %s has expired without it", human.Time(since.UTC()), r.ID),
-				Advice: []Advice{
-					status, {"to update it now", slots.Locksmithctl("rollout start --group "+input.ShellWord(r.Group)+" --update", m.Name())},
-				},
+				Why:    fmt.Sprintf("it has had no complete update since %s, and rollout %s has expired without it", human.Time(since.UTC()), r.ID),
+				Advice: advice,
 			})
 		}
 	}

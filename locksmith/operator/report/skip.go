@@ -21,7 +21,7 @@ func (j *judge) adviseOnTargets() {
 	if len(j.Problems) == 0 {
 		return
 	}
-	isAwaited, distributions := j.awaitedAfterSkip(), j.view.Distributions(j.fleet)
+	isAwaited, entries := j.awaitedAfterSkip(), j.view.Entries(j.fleet)
 	stored := machine.Index[*rollout.Machine]{}
 	for i := range j.view.Targets {
 		stored.Set(j.view.Targets[i].Identity(), &j.view.Targets[i])
@@ -44,7 +44,7 @@ func (j *judge) adviseOnTargets() {
 
 		const without = "to continue without it"
 		seen := cmp.Or(j.planned.Get(m.Identity()), &plan.Machine{})
-		giveUp := Advice{"to give up on it", slots.GiveUpCommand(j.Group, m.Name)}
+		giveUp := Advice{"to give up on it, and risk the next one", slots.GiveUpCommand(j.Group, m.Name)}
 		switch {
 		case p.Reasons.Has(reason.Standby) && m.State == rollout.Failed: // a skip would leave the bad version on the standbys
 			p.Advice = append(p.Advice, Advice{"to cancel the rollout", slots.Locksmithctl("rollout cancel", j.ID)})
@@ -56,7 +56,7 @@ func (j *judge) adviseOnTargets() {
 			p.Advice = append(p.Advice, giveUp)
 		case !isAwaited.Get(m.Identity()):
 			p.Advice = append(p.Advice, Advice{without, j.command("skip", m)})
-		case j.view.MayWithdraw(stored.Get(m.Identity()), distributions):
+		case j.view.WhyKept(stored.Get(m.Identity()), entries, j.Now) == "":
 			p.Advice = append(p.Advice, Advice{without, seen.ForgetCommand(j.Group)})
 		default:
 			p.Advice = append(p.Advice, giveUp)

@@ -39,7 +39,7 @@ type observer struct {
 // MonitorDuties returns what one monitor does for rollouts.
 func (rd *Reader) MonitorDuties(log *slog.Logger) slots.RolloutDuties {
 	o := &observer{reader: rd, log: log}
-	return slots.RolloutDuties{Withdraw: rd.store.Withdraw, Observe: o.observe}
+	return slots.RolloutDuties{Withdrawal: rd.store.Withdrawal, Observe: o.observe}
 }
 
 // observe looks at the running updates, if that is due.

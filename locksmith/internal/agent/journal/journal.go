@@ -101,10 +101,11 @@ type Outage struct {
 	Why    reason.Reason `json:"why,omitzero"`    // why it last gave up
 }
 
-// Probation lasts from the grant of a slot until the machine has been back in service for a while.
+// Probation lasts from the drain until the machine has been back in service for a while.
 type Probation struct {
-	IsOn bool      `json:"is_on"`
-	Back time.Time `json:"back,omitzero"` // when the machine was back in service; zero until then
+	IsOn   bool      `json:"is_on"`
+	Back   time.Time `json:"back,omitzero"`     // when the machine was back in service; zero until then
+	BootID string    `json:"boot_id,omitempty"` // in which it was
 }
 
 // Cancellation is a shutdown -c. It is persisted, because an upgrade of the package restarts the agent.
