@@ -278,6 +278,7 @@ func TestNobodyAdmitsAWaiterAboveALimitThatWasRaised(t *testing.T) {
 
 		r.unlock(full)
 		held := r.await(ahead)
+		r.awaitWaiting(five, 1) // an admission would have removed it from the queue in the same transaction
 		r.waits(strict)
 		r.unlock(held)
 		r.unlock(r.await(strict))
