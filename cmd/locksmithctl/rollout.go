@@ -37,7 +37,7 @@ Without an ID, a command means the rollout that is not over, or else the newest.
 --group or of this machine's agent, and otherwise in all groups.
 
 ` + rolloutExitCodes,
-	Example: `  locksmithctl rollout start --group web --at 02:00 --reason 'kernel 6.12' --wait
+	Example: `  locksmithctl rollout start --group web --at 02:00 --expires 4h --reason 'kernel 6.12' --wait
   locksmithctl rollout status`,
 	Sub: []command{
 		withFlags(rolloutStartCommand), withFlags(rolloutStatusCommand), withFlags(rolloutWaitCommand), withFlags(rolloutListCommand),

@@ -59,8 +59,8 @@ time zone, unless another follows: '02:00 Europe/Berlin'. In a job, '--at due' i
 that a late start does not move --expires. Without that variable, it is now.
 
 ` + rolloutExitCodes,
-		Example: `  locksmithctl rollout start --group web --at 02:00 --reason 'kernel 6.12' --wait
-  locksmithctl rollout start --group web --update --at 02:00 --wait
+		Example: `  locksmithctl rollout start --group web --at 02:00 --expires 4h --reason 'kernel 6.12' --wait
+  locksmithctl rollout start --group web --update --at 02:00 --expires 4h --wait
   locksmithctl rollout start --group web --needed
   locksmithctl rollout start --group web --restart nginx.service --wait
   locksmithctl rollout start --kernel 6.12 --zone rack-7 --dry-run

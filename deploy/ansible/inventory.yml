@@ -17,7 +17,10 @@ all:
     stage: 1
     locksmith_settings:
       machine: {stage: "{{ stage }}"}
-      health: {tcp: ["127.0.0.1:22"]} # add checks of your services
+      health: # add checks of your services
+        exec: # ssh: the port is open, and the installed sshd can begin a session
+          - [sh, -c, "ss -Hltn sport 22 | grep -q . || { echo nothing listens on port 22; exit 1; }"]
+          - [sh, -c, "mkdir -p /run/sshd && /usr/sbin/sshd -i -e </dev/null | grep -q ^SSH-"]
       metrics: {listen: ":9104"}
     locksmith_policies:
       default: --rollouts-only --soak 1h

@@ -55,8 +55,8 @@ if locksmithctl reboot; then exit 1; fi
 `
 )
 
-// sshCheck finds the guide's check of sshd, which these machines do not run.
-var sshCheck = regexp.MustCompile(`(?m)^ *exec:.*\n.*SSH-.*\n`)
+// sshCheck finds the checks of sshd in the guide and in the example inventory. The machines of a patchNight run no sshd.
+var sshCheck = regexp.MustCompile(`(?m)^ *exec:.*\n(?: *- \[.*\n)+`)
 
 // patchNight is a packaged, protected cluster of web servers with an Alertmanager. Machine a is the canary.
 type patchNight struct {
@@ -72,6 +72,9 @@ func TestPatchNight(t *testing.T) {
 	n := newPatchNight(t)
 	startProbe(t, n.Machines, 1)
 	start := strings.Replace(doccode.Find(t, "updates", "locksmithctl rollout start"), "--at 02:00", "", 1)
+	if !strings.Contains(start, "--expires ") {
+		t.Errorf("the night of the guide does not end in the morning: %s", start)
+	}
 
 	n.publish("2", "DEBIAN/postinst", goodScript)
 	publishDeb(t, n.c, deb{name: "site", version: "2.1"})
