@@ -27,7 +27,8 @@ help 'locksmithctl unlock 4f2e*' 4f2e81a06f4b4e0d8a4b1f0b2f4ee4c1=no-agent
 locksmithctl lock broken
 help 'locksmithctl unlock web-3 *' web-3=broken
 help 'locksmithctl *plan*' | has idle
-help 'locksmithctl *updates*' | has web-1
+help 'locksmithctl updates' | has web-7
+help 'locksmithctl --group web updates *' | has web-1
 help 'locksmithctl explain *' | has web-7
 help 'locksmithctl history*' | has 'broken power supply'
 jq() { command jq --unbuffered "$@"; } # as on a terminal
