@@ -95,6 +95,7 @@ func TestPatchNight(t *testing.T) {
 			t.Errorf("the status lacks the row %q", row)
 		}
 	}
+	n.await(n.a, "locksmithctl updates --group web | grep '3 of 3 fully updated'")
 	stayed(t, n.a)
 	stayed(t, n.c)
 	if pages := n.got("/page", ""); len(pages) > 0 {

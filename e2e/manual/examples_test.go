@@ -84,6 +84,7 @@ var elsewhere = map[string]string{
 	"updates If an update fails":               "e2e/machines TestPatchNight",
 	"updates Install only security updates":    "e2e/machines TestSecondDayOfSecurityUpdates",
 	"updates Repeat the night":                 "e2e/machines TestSecondDayOfANightThatFails",
+	"updates See which machines are behind":    "e2e/machines TestPatchNight",
 	"updates Set up the machines":              "e2e/machines TestPatchNight",
 	"updates Update the group":                 "e2e/machines TestPatchNight",
 }

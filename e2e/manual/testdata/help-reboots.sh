@@ -96,4 +96,8 @@ for group in default web; do
 done
 help 'locksmithctl forget web-3' web-3=gone-default
 help 'locksmithctl --group web forget *' web-3=gone-web
+agent default lost
+kill $! && wait $!
+await "locksmithctl plan | grep -E 'lost .*(silent|missing)'"
+help 'locksmithctl forget --force *' web-3=lost | has 'Gave up on lost'
 help 'locksmithctl send-need-reboot'
