@@ -250,7 +250,7 @@ func (r *Report) leftOut(v *rollout.View) (all []LeftOut) {
 		names[t.LeftOut] = append(names[t.LeftOut], t.Name())
 	}
 	for _, m := range v.Withdrawn {
-		const why = "it was absent, and has been forgotten"
+		const why = "forgotten while absent"
 		names[why] = append(names[why], m.Name())
 	}
 	for _, m := range r.Targets {
