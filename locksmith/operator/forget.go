@@ -69,6 +69,9 @@ func (a *Actions) GiveUp(ctx context.Context, name, reason string) (*Forgotten, 
 		return nil, err
 	}
 	m, entry, err := plan.FindListed(fleet, a.Group.Name(), name, d.At)
+	if unknown, ok := errors.AsType[*plan.NameError](err); ok && unknown.Found == 0 {
+		return a.giveUpOnForgotten(ctx, fleet, name, d, unknown)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -112,6 +115,26 @@ func (a *Actions) GiveUp(ctx context.Context, name, reason string) (*Forgotten, 
 	return result, nil
 }
 
+// giveUpOnForgotten is GiveUp for a machine that is off the list, although a rollout still waits for it or has its failure. It returns
+// unknown if there is no such machine.
+func (a *Actions) giveUpOnForgotten(ctx context.Context, fleet *slots.Snapshot, name string, d rollout.Decision, unknown error) (*Forgotten, error) {
+	store := a.Reports.Store()
+	target, err := store.FindUnfinished(ctx, a.Group.Name(), name, d.At)
+	if err != nil {
+		return nil, err
+	}
+	if target == nil {
+		return nil, unknown
+	}
+
+	result := &Forgotten{Machine: &slots.Machine{ID: target.ID, Group: a.Group.Name(), Hostname: target.Hostname, Stage: target.Stage}}
+	assignments, _, err := store.AssignmentsOf(ctx, result.Machine)
+	if err != nil {
+		return nil, err
+	}
+	return result, a.skipEverywhere(ctx, assignments, fleet, d, &result.Remarks)
+}
+
 // skipEverywhere skips a machine in each rollout that waits for it, or in which its failure is open.
 func (a *Actions) skipEverywhere(ctx context.Context, assignments []rollout.Assignment, fleet *slots.Snapshot, d rollout.Decision, remarks *Remarks) error {
 	for _, part := range assignments {
@@ -128,25 +151,25 @@ func (a *Actions) skipEverywhere(ctx context.Context, assignments []rollout.Assi
 			return err
 		}
 		remarks.Notes = append(remarks.Notes, "Rollout "+v.ID+" skips "+part.Target.Name()+".")
-		remarks.Warnings = append(remarks.Warnings, failedPackages(v, machines)...)
 		remarks.Warnings = append(remarks.Warnings, unprotected(v, machines, fleet, d.At)...)
 	}
 	return nil
 }
 
-// unprotected warns that the rest of an active rollout continues although some machines have not proved it to be safe.
+// unprotected warns that the rest of a rollout, or the next update, continues although the skipped machines have not proved it safe.
 func unprotected(v *rollout.View, skipped []rollout.Machine, fleet *slots.Snapshot, now time.Time) (warnings []string) {
-	if !v.IsActive(now) || v.Pending <= len(skipped) {
+	if !v.IsActive(now) {
+		return failedPackages(v, skipped)
+	}
+	if v.Pending <= len(skipped) {
 		return nil
 	}
 
 	stop := ". To stop them, run: " + slots.Locksmithctl("rollout pause", v.ID)
 	for _, m := range skipped {
-		switch {
-		case m.Progress.Update.Result == rollout.UpdateFailed: // failedPackages says more
-		case m.HasBegun():
+		if m.HasBegun() {
 			warnings = append(warnings, "the "+v.Action()+" may have broken "+m.Name()+", and the other machines now follow"+stop)
-		case v.IsLastCanary(&m, v.Entries(fleet)):
+		} else if v.IsLastCanary(&m, v.Entries(fleet)) {
 			warnings = append(warnings, m.Name()+" was the last canary of its distribution, so later stages now go without one"+stop)
 		}
 	}
@@ -179,7 +202,6 @@ func (a *Actions) unlockEverywhere(ctx context.Context, fleet *slots.Snapshot, m
 			return err
 		}
 		remarks.Notes = append(remarks.Notes, "Its slot of group "+o.Slot.Group+" is free.")
-		remarks.Warnings = append(remarks.Warnings, a.unfinishedUpdate(ctx, o.Slot)...)
 	}
 	return nil
 }

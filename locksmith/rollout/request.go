@@ -99,7 +99,7 @@ func (q *Request) view(fleet *slots.Snapshot, now time.Time) (*View, error) {
 	}
 	v := &View{Rollout: Rollout{
 		Group: q.Group, Kernel: q.Kernel, Update: q.Update, Needed: q.Needed, Reason: q.Reason, By: q.By,
-		Started: now.UTC(), Expires: q.expiry(now).UTC(),
+		Started: now.UTC(), Expires: q.expiry(now).UTC(), Partial: len(q.Names)+len(q.Zones) > 0,
 		StuckAfterSeconds: int64(cmp.Or(q.StuckAfter, DefaultStuckAfter) / time.Second),
 	}}
 	if q.NotBefore.After(now) {

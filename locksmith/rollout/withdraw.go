@@ -133,7 +133,7 @@ func (v *View) IsLastCanary(m *Machine, entries machine.Index[*slots.Machine]) b
 		case other.Stage <= m.Stage && isAlike: // it is a canary for all that follow m
 			return false
 		case other.Stage <= m.Stage, other.Progress.State == Done:
-		case isAlike, !isKnown:
+		case isAlike, !isKnown, own.Distribution == "": // m may be forgotten already
 			isFollowed = true
 		}
 	}

@@ -76,6 +76,9 @@ func (m *Machine) Changed() time.Time {
 // survived its last reboot or update.
 func (m *Machine) MayVanish() bool { return m.Ephemeral && !m.OnProbation }
 
+// Probation returns for how long an ephemeral machine must be back in service before it may vanish, given the soak time of its group.
+func Probation(soak time.Duration) time.Duration { return max(15*time.Minute, soak) }
+
 // path returns <group>/<id>/<host>, with which the keys of the machine's entry and mark end.
 func (m *Machine) path() string {
 	return url.QueryEscape(m.Group) + "/" + url.QueryEscape(m.ID) + "/" + url.QueryEscape(strings.ToLower(m.Hostname))

@@ -6,15 +6,13 @@ import (
 
 	"github.com/coordd/coordd/locksmith/internal/agent/journal"
 	"github.com/coordd/coordd/locksmith/internal/reason"
+	"github.com/coordd/coordd/locksmith/slots"
 )
 
 // An ephemeral machine comes and goes, so the monitor forgets it as soon as it is missing. But if it vanishes right after the agent has
 // rebooted or updated it, that may have killed it, and the other machines must not follow. So the machine is on probation for a while,
 // and its entry in the list says so. Only its own agent ends the probation. That proves that the machine was alive then, and needs no
 // comparison with the clock of the monitor.
-
-// minProbation is how long the probation lasts once the machine is back in service, unless the soak time is longer.
-const minProbation = 15 * time.Minute
 
 // WhyNotEphemeral says that the setting machine.ephemeral is refused on the machine of a member.
 func WhyNotEphemeral(member string) reason.Reason {
@@ -58,7 +56,7 @@ func (a *Agent) trackProbation(now time.Time) {
 	case !p.IsOn:
 	case p.BootID != a.BootID, p.Back.After(now): // it has just returned or has crashed since, or the clock was set back
 		p.Back, p.BootID = now.UTC(), a.BootID
-	case a.canary.KnowsSoak() && now.Sub(p.Back) >= max(minProbation, a.canary.Soak):
+	case a.canary.KnowsSoak() && now.Sub(p.Back) >= slots.Probation(a.canary.Soak):
 		p = journal.Probation{}
 	}
 	a.journal.SetProbation(p)

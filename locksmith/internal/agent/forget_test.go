@@ -140,8 +140,15 @@ func TestLastCanaryStaysInItsRollout(t *testing.T) {
 		later.rebooted(0)
 
 		// A script may skip what it has forgotten, whether or not that is needed.
-		_, err := later.actions().Skip(t.Context(), r, []string{"one", "gone"}, "")
+		_, err := later.actions().Skip(t.Context(), r, []string{"gone"}, "")
 		testenv.Must(t, err)
+		later.rebooted(0)
+
+		result, err := later.actions().GiveUp(t.Context(), "one", "")
+		testenv.Must(t, err)
+		if warnings := strings.Join(result.Warnings, "\n"); !strings.Contains(warnings, "later stages now go without one") {
+			t.Errorf("the warnings are %q", warnings)
+		}
 		later.rebooted(1)
 	})
 }
@@ -388,6 +395,32 @@ func TestNightWithADeadRepositoryIsAProblem(t *testing.T) {
 
 		w.prepareAfter(time.Hour)
 		w.wantProblems()
+	})
+}
+
+func TestUpdateOfOneMachineDoesNotHideAnExpiredNight(t *testing.T) {
+	inUpdates(t, func(one *world) {
+		two := one.peer("two", 0).allowUpdates()
+		one.startRollout(rollout.Request{Update: true, Expires: one.now.Add(time.Hour)})
+		one.now = one.now.Add(2 * time.Hour)
+
+		for _, w := range []*world{one, two} {
+			w.now = one.now
+			w.wantProblems(report.UpdateExpired)
+			w.runs(w.startRollout(rollout.Request{Update: true, Names: []string{w.agent.Self.Hostname}}), 1)
+			w.endUpdate("")
+		}
+		one.wantProblems()
+	})
+}
+
+func TestUpdateOfALabMachineSaysToLeaveItOn(t *testing.T) {
+	inEphemeral(t, func(w *world) {
+		r, err := w.actions().StartRollout(t.Context(), rollout.Request{Group: "web", Update: true, Names: []string{"one"}})
+		testenv.Must(t, err)
+		if warnings := strings.Join(r.Warnings, "\n"); !strings.Contains(warnings, "leave one on for 15m") {
+			t.Errorf("the warnings are %q", warnings)
+		}
 	})
 }
 

@@ -15,26 +15,24 @@ import (
 )
 
 // An update that has expired is over, and its machines may all look well. But nothing else patches them. This file finds what an
-// operator must know about such an update, until the next one of its group begins.
+// operator must know about such an update, until the next one of its whole group begins.
 
-// ExpiredUpdates returns the newest update of each group, if it has expired unfinished. It ignores those that have yet to begin. It
-// leaves out one that has expired while it was paused, which is a problem already.
+// ExpiredUpdates returns the updates that have expired unfinished, the newest first. An update of the whole group supersedes all earlier
+// ones when it begins. One of single machines or zones does not. An update that has expired while it was paused is left out, because
+// that is a problem already.
 func ExpiredUpdates(all []*rollout.Rollout, now time.Time) (expired []*rollout.Rollout) {
-	newest := map[string]*rollout.Rollout{} // by group
-	for _, r := range all {
-		if !r.Update || r.IsScheduled(now) {
+	begun := slices.DeleteFunc(slices.Clone(all), func(r *rollout.Rollout) bool { return !r.Update || r.IsScheduled(now) })
+	slices.SortStableFunc(begun, func(a, b *rollout.Rollout) int { return a.BeginsAt().Compare(b.BeginsAt()) })
+
+	isSuperseded := map[string]bool{} // by group
+	for _, r := range slices.Backward(begun) {
+		if isSuperseded[r.Group] {
 			continue
 		}
-		if known := newest[r.Group]; known == nil || !r.BeginsAt().Before(known.BeginsAt()) {
-			newest[r.Group] = r
-		}
-	}
-
-	for _, r := range all {
-		isExpired := briefOf(r, now).State == Expired && !r.AwaitsCancel(now)
-		if newest[r.Group] == r && isExpired {
+		if briefOf(r, now).State == Expired && !r.AwaitsCancel(now) {
 			expired = append(expired, r)
 		}
+		isSuperseded[r.Group] = !r.Partial
 	}
 	return expired
 }
@@ -61,7 +59,7 @@ func DiagnoseExpired(v *rollout.View, p *plan.Plan, now time.Time) (problems []P
 			cause = standstill.Why
 		}
 		problems = append(problems, Problem{
-			Code: UpdateExpired, Group: r.Group, Subject: r.ID, Since: r.Expires,
+			Code: UpdateExpired, Group: r.Group, Subject: r.ID, Since: r.Expires, Root: "expired update " + r.Group,
 			Why:    r.Summary + ": " + cmp.Or(cause, "no agent has recorded why"),
 			Advice: advice,
 		})
@@ -71,6 +69,7 @@ func DiagnoseExpired(v *rollout.View, p *plan.Plan, now time.Time) (problems []P
 		if since := cmp.Or(m.UpToDate, m.Updated); !since.IsZero() && now.Sub(since) > OverdueAfter {
 			problems = append(problems, Problem{
 				Code: UpdateOverdue, Group: r.Group, Subject: m.Name(), ID: m.ID, Hostname: m.Hostname, Since: since.Add(OverdueAfter),
+				Root:   machineRoot(UpdateOverdue, m.Identity()),
 				Why:    fmt.Sprintf("it has had no complete update since %s, and rollout %s has expired without it", human.Time(since.UTC()), r.ID),
 				Advice: advice,
 			})
@@ -91,6 +90,7 @@ func (r *Report) undone(p *plan.Plan) (all []*plan.Machine) {
 		case t.State == rollout.Done, t.State == Skipped:
 		case m == nil, m.Forgotten: // it was forgotten while it was absent, or while it is unhealthy
 		case m.Hold != nil:
+		case m.Updated.After(r.Expires): // an update of single machines has made up for it
 		default:
 			all = append(all, m)
 		}
