@@ -119,7 +119,7 @@ func TestList(t *testing.T) {
 			"the monitor forgets":                   testMonitorForgets,
 			"the monitor lists earlier releases":    testMonitorLists,
 			"the monitor yields to a return":        testMonitorRaces,
-			"an ephemeral one needs no canary":      testEphemeralMachineKeepsNobodyListed,
+			"an ephemeral one keeps its canary":     testCanaryOfAnEphemeralMachineStaysListed,
 			"the monitor forgets ephemeral ones":    testMonitorForgetsEphemeral,
 			"metrics":                               testMetrics,
 		} {

@@ -127,13 +127,11 @@ func (m *monitor) reviewAbsent(g *Group, view *GroupView, absent []Absence, unsa
 }
 
 // mustRemember reports whether only an operator may forget a missing machine: it has failed, or later stages may wait for it.
-// Ephemeral machines do not count for that. They follow all others, and one of them would keep the group from forgetting any machine.
 func (v *GroupView) mustRemember(m *Machine) bool {
 	isAwaited := m.Wanted != "" || m.Unhealthy
 	return m.Failed || slices.ContainsFunc(v.Machines, func(later Machine) bool {
 		mayWait := isAwaited || later.Wanted != ""
-		follows := later.Stage > m.Stage && !later.Ephemeral
-		return mayWait && follows
+		return mayWait && later.Stage > m.Stage
 	})
 }
 

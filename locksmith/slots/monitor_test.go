@@ -166,12 +166,12 @@ func testMonitorForgetsEphemeral(t *testing.T, g *Group) {
 	}
 }
 
-func testEphemeralMachineKeepsNobodyListed(t *testing.T, g *Group) {
+func testCanaryOfAnEphemeralMachineStaysListed(t *testing.T, g *Group) {
 	setPolicy(t, g, Policy{ForgetAfterSeconds: 60})
 	boot(t, g, Status{ID: "spot", Stage: MaxStage, Ephemeral: true, Wanted: "a kernel"})
-	boot(t, g, Status{ID: "server", Wanted: "a kernel"}).crash()
+	boot(t, g, Status{ID: "server", Updated: time.Now()}).crash()
 	newFakeMonitor(t, g).run(10 * time.Minute)
-	wantAbsent(t, g, "")
+	wantAbsent(t, g, "server missing")
 }
 
 func testMonitorLists(t *testing.T, g *Group) {
