@@ -25,7 +25,8 @@ An unhealthy machine stays listed. No limit counts it and no later stage waits f
 been healthy again. Other machines may then go down beside it.
 
 To give up on a machine that has not come back or has failed, add --force. That also skips it in its
-rollouts and releases its slot, so the next machine may run into the same failure.
+rollouts and releases its slot, so the next machine may run into the same failure. If the machine later
+returns and is broken, it counts as down again.
 
 forget refuses a healthy machine whose agent is alive. Missing machines are forgotten automatically with
 'policy --forget-after', or with the agent's setting machine.ephemeral.`,

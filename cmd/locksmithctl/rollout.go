@@ -18,7 +18,7 @@ import (
 )
 
 const rolloutExitCodes = `Exit codes of status, wait and start --wait:
-  0    done: every machine is done or skipped
+  0    done: every machine is done, skipped or forgotten
   3    failed: a machine has failed, and none can continue without you
   4    stuck: no machine has failed, but none can continue without you
   5    canceled or expired

@@ -99,6 +99,7 @@ func (v *View) WhyKept(m *Machine, entries machine.Index[*slots.Machine], now ti
 	entry := cmp.Or(entries.Get(m.Identity()), &slots.Machine{})
 	isDone := func(other Machine) bool { return other.Progress.State == Done }
 	isHeldBack := v.Paused != nil || v.IsScheduled(now)
+	mayEnd := !isHeldBack && slices.ContainsFunc(v.Targets, isDone)
 
 	switch {
 	case m.Progress.hasBegun():
@@ -108,7 +109,7 @@ func (v *View) WhyKept(m *Machine, entries machine.Index[*slots.Machine], now ti
 	case v.IsLastCanary(m, entries):
 		return "it is the last canary of its distribution"
 	// Without its last pending machine the rollout is done. That must neither end a pause, nor hide that nothing has happened.
-	case v.Pending == 1 && (isHeldBack || !slices.ContainsFunc(v.Targets, isDone)):
+	case v.Pending == 1 && !mayEnd:
 		return "no other machine is left"
 	}
 	return ""

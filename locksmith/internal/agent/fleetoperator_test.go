@@ -23,7 +23,7 @@ const (
 )
 
 // printedVerbs are the commands that the default seeds must come to.
-var printedVerbs = []string{"unlock", "forget", "rollout retry", "rollout skip"}
+var printedVerbs = []string{"unlock", "forget", "forget --force", "rollout retry", "rollout skip"}
 
 func operatorInputs() []fleetInput {
 	return []fleetInput{
@@ -72,11 +72,15 @@ func (f *fleet) runPrinted(command string, there *node) bool {
 	}
 	flags := pflag.NewFlagSet(command, pflag.ContinueOnError)
 	groupName, id := flags.String("group", f.group.Name(), ""), flags.String("id", "", "")
+	force := flags.Bool("force", false, "")
 	f.check(flags.Parse(strings.Fields(strings.TrimPrefix(command, "locksmithctl "))))
 	group, err := slots.NewGroup(f.client, slots.DefaultPrefix, *groupName)
 	f.check(err)
 	words := flags.Args()
 	verb, name := strings.Join(words[:max(1, len(words)-1)], " "), words[len(words)-1]
+	if *force {
+		verb += " --force"
+	}
 	switch verb {
 	case "explain", "plan", "policy":
 		return false
@@ -84,6 +88,8 @@ func (f *fleet) runPrinted(command string, there *node) bool {
 		return f.resume(nil)
 	case "unlock", "forget":
 		err = f.override(verb, group, name)
+	case "forget --force":
+		err = f.giveUp(group, name)
 	default:
 		err = f.changeRollout(verb, *id, name)
 	}
@@ -119,9 +125,40 @@ func (f *fleet) override(verb string, group *slots.Group, name string) error {
 			return err
 		}
 		f.check(slot.Unlock(f.Context(), "ann", "", time.Now()))
-		n.isUpdateUnlocked = true
-		if f.badKernel { // that accepts the old one
-			n.pending = false
+		f.noteUnlock(n)
+	}
+	n.isOverridden = true
+	return nil
+}
+
+func (f *fleet) noteUnlock(n *node) {
+	n.isUpdateUnlocked = true
+	if f.badKernel { // that accepts the old one
+		n.pending = false
+	}
+}
+
+// giveUp runs 'forget --force', and finds out from the store what that has unlocked and skipped.
+func (f *fleet) giveUp(group *slots.Group, name string) error {
+	defer f.notifyFollowers()
+	n := f.node(name)
+	held, err := group.FindAll(f.Context(), name)
+	f.check(err)
+	result, err := f.actionsOn(group).GiveUp(f.Context(), name, "")
+	if err != nil {
+		return err
+	}
+
+	left, err := group.FindAll(f.Context(), name)
+	f.check(err)
+	if len(left) < len(held) {
+		f.noteUnlock(n)
+	}
+	assignments, _, err := f.rollouts.AssignmentsOf(f.Context(), result.Machine)
+	f.check(err)
+	for _, a := range assignments {
+		if a.Target.Skipped != nil {
+			n.skippedIn = append(n.skippedIn, a.Rollout.ID)
 		}
 	}
 	n.isOverridden = true

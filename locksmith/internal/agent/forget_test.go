@@ -414,6 +414,17 @@ func TestUpdateOfOneMachineDoesNotHideAnExpiredNight(t *testing.T) {
 	})
 }
 
+func TestFailedUpdateDoesNotMakeUpForAnExpiredNight(t *testing.T) {
+	inUpdates(t, func(w *world) {
+		r := w.startRollout(rollout.Request{Update: true, Expires: w.now.Add(time.Hour)})
+		w.now = w.now.Add(report.OverdueAfter + time.Hour)
+
+		w.runs(w.startRollout(rollout.Request{Update: true, Names: []string{"one"}}), 1)
+		w.endUpdate("dpkg has failed")
+		w.advises(report.UpdateOverdue, "rollout status "+r.ID, "--update")
+	})
+}
+
 func TestUpdateOfALabMachineSaysToLeaveItOn(t *testing.T) {
 	inEphemeral(t, func(w *world) {
 		r, err := w.actions().StartRollout(t.Context(), rollout.Request{Group: "web", Update: true, Names: []string{"one"}})

@@ -16,7 +16,7 @@
 //
 // It adds these terms:
 //
-//   - A target is a machine of a rollout. It is pending until it is done or skipped.
+//   - A target is a machine of a rollout. It is pending until it is done or skipped, or is withdrawn because it was forgotten.
 //   - An outsider is a machine that is not pending, and that targets may have to wait for.
 //   - A [Problem] needs an operator. An urgent one stops a rollout and causes a notification; a latent one only shows in the status.
 //   - A rollout is stuck if each pending target has a problem, or waits for a machine or a group that has one.

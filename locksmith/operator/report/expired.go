@@ -52,8 +52,9 @@ func DiagnoseExpired(v *rollout.View, p *plan.Plan, now time.Time) (problems []P
 
 	// r.Problems has the machines that have failed.
 	standstill, isCurrent := r.standstill(v)
-	wasStuck := len(r.Problems) > 0 || isCurrent && standstill.IsStuck
-	if wasStuck || !slices.ContainsFunc(r.Targets, func(m Machine) bool { return m.hasUpdated() }) {
+	endedStuck := isCurrent && standstill.IsStuck
+	needsOperator := endedStuck || len(r.Problems) > 0
+	if needsOperator || !slices.ContainsFunc(r.Targets, func(m Machine) bool { return m.hasUpdated() }) {
 		cause := summarize(r.Problems)
 		if cause == "" && isCurrent {
 			cause = standstill.Why
@@ -90,7 +91,7 @@ func (r *Report) undone(p *plan.Plan) (all []*plan.Machine) {
 		case t.State == rollout.Done, t.State == Skipped:
 		case m == nil, m.Forgotten: // it was forgotten while it was absent, or while it is unhealthy
 		case m.Hold != nil:
-		case m.Updated.After(r.Expires): // an update of single machines has made up for it
+		case m.UpToDate.After(r.Expires): // it has had a complete update since
 		default:
 			all = append(all, m)
 		}

@@ -44,7 +44,7 @@ func Of(v *rollout.View, fleet *slots.Snapshot, usual time.Duration, now time.Ti
 // stuck.
 func briefOf(r *rollout.Rollout, now time.Time) Brief {
 	b := Brief{Rollout: *r, State: Running, Begins: later(r.Started, r.NotBefore)}
-	b.Summary = fmt.Sprintf("%d of %d done or skipped", r.Machines-r.Pending, r.Machines)
+	b.Summary = fmt.Sprintf("%d of %d done or left out", r.Machines-r.Pending, r.Machines)
 	if why, binds := r.Binds(now); binds {
 		b.Binds = why
 	}

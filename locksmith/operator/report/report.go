@@ -24,7 +24,7 @@ const (
 	Paused    State = "paused"
 	Failed    State = "failed"   // no machine can go on without a person, and one has failed
 	Stuck     State = "stuck"    // no machine can go on without a person, but none has failed
-	Done      State = "done"     // all machines are done or skipped
+	Done      State = "done"     // all machines are done, skipped or withdrawn
 	Canceled  State = "canceled" // by a person, or by a restore of the store
 	Expired   State = "expired"
 )
