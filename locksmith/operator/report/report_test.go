@@ -218,6 +218,12 @@ func TestProblemsOfMachines(t *testing.T) {
 			f.lose("canary")
 			f.want(f.after(late), report.Stuck, "canary missing|forget canary")
 		},
+		"a machine that does not return, while its status lasts": func(f *fleet) {
+			f.start(rollout.Request{})
+			f.goDown("a")
+			f.agent("a", func(s *slots.Status) { s.State, s.Wanted = slots.AgentGone, "a reboot" })
+			f.want(f.after(late), report.Stuck, "a stuck|forget --force a")
+		},
 		"an unhealthy canary that is skipped and unlocked": func(f *fleet) {
 			f.agent("canary", func(s *slots.Status) { s.State = slots.AgentFailed })
 			f.start(rollout.Request{})

@@ -44,11 +44,12 @@ func (j *judge) adviseOnTargets() {
 
 		const without = "to continue without it"
 		seen := cmp.Or(j.planned.Get(m.Identity()), &plan.Machine{})
+		needsMore := isAwaited.Get(m.Identity()) || seen.IsLostOrFailed() // than a skip, if it has a slot
 		giveUp := Advice{"to give up on it, and risk the next one", slots.GiveUpCommand(j.Group, m.Name)}
 		switch {
 		case p.Reasons.Has(reason.Standby) && m.State == rollout.Failed: // a skip would leave the bad version on the standbys
 			p.Advice = append(p.Advice, Advice{"to cancel the rollout", slots.Locksmithctl("rollout cancel", j.ID)})
-		case seen.Holder != nil && seen.IsLostOrFailed():
+		case seen.Holder != nil && needsMore:
 			p.Advice = append(p.Advice, Advice{"to skip; slot stays", j.command("skip", m)}, giveUp)
 		case seen.Holder != nil:
 			p.Advice = append(p.Advice, Advice{"to skip; slot stays", j.command("skip", m)})
