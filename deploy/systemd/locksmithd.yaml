@@ -41,8 +41,6 @@ machine:
   #stage: 0
   # 0 to 99. Within a stage, the highest priority reboots first.
   #priority: 0
-  # true for a machine that comes and goes, such as a spot instance. It is in the last stage, so do not set stage too.
-  #ephemeral: false
   # The member of the store on this machine: its name, none, or auto to find it by its addresses.
   #store_member: auto
 

@@ -71,7 +71,10 @@ var changes = map[string]change{
 	"Members and agents before e50cfaa0 are not supported": {test: "TestMemberThatIsTooOldIsCutOff"},
 	"Summaries count every machine that is down":           {test: "TestSummaryNamesFullLimits"},
 
-	"A rollout continues without a forgotten machine":              {test: "TestRolloutContinuesWithoutAForgottenMachine"},
+	"A rollout continues without a forgotten machine": {
+		test:        "TestRolloutContinuesWithoutAForgottenMachine",
+		differences: map[comparison][]string{ofDefaults: {"locksmithd config: config.machine.ephemeral: unset -> false"}},
+	},
 	"The status reports a patch night that has expired unfinished": {test: "TestExpiredNight"},
 }
 
