@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -18,6 +19,7 @@ import (
 	"github.com/coordd/coordd/coordd/internal/api/routes"
 	"github.com/coordd/coordd/coordd/internal/api/rpc"
 	"github.com/coordd/coordd/kvcore"
+	"github.com/coordd/coordd/proto/coordv1"
 )
 
 // connKey is in the context of each request: net/http gives a handler its connection in no other way.
@@ -78,7 +80,7 @@ func NewHandler(cfg Config) http.Handler {
 	gateway := markTLS(limits.bound(newGateway(cfg.Conn(), cfg.MaxRequestBytes, kvcore.MaxParts(cfg.MaxTxnOps))))
 	mux.Handle("/v3/", adaptToPatroni(gateway))
 	mux.Handle("/v3beta/", gateway)
-	mux.Handle("/coord.v1/", boundUnacked(gateway))
+	mux.Handle("/coord.v1/", tellRole(cfg.Server, boundUnacked(gateway)))
 	if cfg.KeysV2 != nil {
 		mux.Handle("/v2/", markTLS(limits.bound(cfg.KeysV2)))
 	}
@@ -110,6 +112,14 @@ func markTLS(next http.Handler) http.Handler {
 		if r.TLS != nil {
 			r = r.WithContext(rpc.OverTLS(r.Context()))
 		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// tellRole adds to each answer whether this member leads.
+func tellRole(member *rpc.Server, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(coordv1.LeaderHeader, strconv.FormatBool(member.Node.Status().IsLeader()))
 		next.ServeHTTP(w, r)
 	})
 }

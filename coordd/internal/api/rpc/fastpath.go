@@ -12,6 +12,7 @@ import (
 	"github.com/coordd/coordd/kvcore"
 	"github.com/coordd/coordd/proto/coordv1"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -160,6 +161,9 @@ func (c *fastCall) proceedAfter() {
 		c.finish(nil, r.Err)
 	default:
 		c.server.fill(r.Response.(HeaderResponse).GetHeader())
+		if !c.server.Node.Status().IsLeader() {
+			_ = c.client.SetTrailer(metadata.Pairs(coordv1.ForwardedTrailer, "true")) // never fails
+		}
 		c.finish(r.Response, nil)
 	}
 }
