@@ -38,6 +38,7 @@ type demo struct {
 	dir         string // for all files
 	store       *cluster.Cluster
 	spare, lost *cluster.Member // the machine that may get a vote, and the one that is killed
+	machineLost chan struct{}   // closed when lostMachine has gone down
 	client      *clientv3.Client
 	writes      []history.Reply // acknowledged; owned by write
 }

@@ -59,6 +59,7 @@ func (d *demo) runMachine(t *experiment.T, id string) (down []machines.Outage) {
 		from := time.Now()
 		if id == lostMachine {
 			d.line(color.FgCyan, id, "%s", alarming.Sprint("will not come back"))
+			close(d.machineLost)
 			return append(down, machines.Outage{Machine: id, From: from})
 		}
 		time.Sleep(downTime)

@@ -38,7 +38,7 @@ func main() {
 	experiment.Main(func(t *experiment.T) {
 		ctx, cancel := context.WithTimeoutCause(t, limit, fmt.Errorf("the demo has not finished within %v", limit))
 		defer cancel()
-		d := &demo{pause: *pause, start: time.Now(), dir: must.Get(os.MkdirTemp("", "coordd-demo-"))}
+		d := &demo{pause: *pause, start: time.Now(), machineLost: make(chan struct{}), dir: must.Get(os.MkdirTemp("", "coordd-demo-"))}
 		experiment.Step("logs in "+d.dir, experiment.Run(ctx, func(t *experiment.T) {
 			if !conclude(d.run(t)) {
 				t.Fatalf("a claim is false")

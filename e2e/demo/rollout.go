@@ -27,24 +27,24 @@ const (
 
 // rollOut does what an operator does: it starts a rollout, follows the advice when that is stuck, and waits for the end.
 func (d *demo) rollOut(t *experiment.T, group *slots.Group) claim {
-	c := claim{what: "the rollout was stuck at " + lostMachine + ", and done after the commands that it had suggested"}
+	c := claim{what: "the rollout was stuck at " + lostMachine + ", and done after the command that it had suggested"}
 	d.awaitAgents(t, group)
 	d.locksmithctl(t, "policy", "--soak", soak.String())
-	out, code := d.locksmithctl(t, "rollout", "start", "--reason", "a new kernel", "--stuck-after", "8s", "--wait")
-	for code == exitStuck && len(adviceIn(out)) == 0 { // on a busy computer, another machine has been that slow
-		out, code = d.locksmithctl(t, "rollout", "wait")
-	}
-	if code != exitStuck {
-		t.Fatalf("the rollout has ended with exit code %d, although %s is lost", code, lostMachine)
+	d.locksmithctl(t, "rollout", "start", "--reason", "a new kernel", "--stuck-after", "8s")
+
+	// Advice is for the state in which it was given. On a busy computer, the rollout can be stuck before the machine is lost.
+	d.awaitSilence(t, group)
+	out, code := d.locksmithctl(t, "rollout", "wait")
+	giveUp := slots.GiveUpCommand(slots.DefaultGroup, lostMachine)
+	if code != exitStuck || !strings.Contains(out, giveUp) {
+		t.Fatalf("the rollout has the exit code %d, and does not suggest %q", code, giveUp)
 	}
 	if d.pause {
 		d.line(color.Bold, "console", "look at %s/console/#/rollouts/ and press Enter", d.spare.ClientURL)
 		awaitEnter(t)
 	}
-	d.awaitSilence(t, group)
-	for _, command := range adviceIn(out) {
-		d.locksmithctl(t, command...)
-	}
+
+	d.locksmithctl(t, strings.Fields(giveUp)[1:]...)
 	for code == exitStuck {
 		_, code = d.locksmithctl(t, "rollout", "wait")
 	}
@@ -65,8 +65,14 @@ func (d *demo) awaitAgents(t *experiment.T, group *slots.Group) {
 	}
 }
 
-// awaitSilence returns when the status of the lost machine has expired. Until then, nobody may forget the machine.
+// awaitSilence returns when the lost machine is down, and its status has expired. Until then, nobody may forget the machine.
 func (d *demo) awaitSilence(t *experiment.T, group *slots.Group) {
+	select {
+	case <-d.machineLost:
+	case <-t.Done():
+		experiment.Step(lostMachine+" has not gone down", context.Cause(t))
+	}
+
 	d.line(color.FgGreen, "you", "wait up to a minute, until the store has noticed that %s is gone", lostMachine)
 	for {
 		_, isAlive, err := group.StatusOf(t, lostMachine)
@@ -91,16 +97,6 @@ func awaitEnter(t *experiment.T) {
 	case <-entered:
 	case <-t.Done():
 	}
-}
-
-// adviceIn returns the arguments of the commands that a status suggests for the lost machine.
-func adviceIn(status string) (commands [][]string) {
-	for line := range strings.Lines(status) {
-		if _, command, ok := strings.Cut(line, " locksmithctl "); ok && strings.HasSuffix(command, " "+lostMachine+"\n") {
-			commands = append(commands, strings.Fields(command))
-		}
-	}
-	return commands
 }
 
 // locksmithctl shows a command and its output. Only a rollout's state may make it end with a code other than 0.

@@ -12,6 +12,6 @@ make() {
 example README 'make play'
 curl -fsS "$(grep -om1 'http://127.0.0.1[^ ]*' play.log)" | has '<title>'
 example README 'make test' | has ' test -count=1'
-example README 'make demo' >demo.log
+example README 'make demo' >demo.log || { cat demo.log; exit 1; }
 has 'the file refuses its old token' <demo.log
 has canary <demo.log
