@@ -48,6 +48,10 @@ func TestLibraries(t *testing.T) {
 		t.Parallel()
 		testFaults(t, libraries)
 	})
+	t.Run("leader", func(t *testing.T) {
+		t.Parallel()
+		testLeaderSearch(t, libraries)
+	})
 	t.Run("pairs", func(t *testing.T) {
 		t.Parallel()
 		testPairs(t, libraries[0], libraries[1])

@@ -200,6 +200,8 @@ export class Attempt implements Participant {
     this.#ignoreAbort();
     this.#finish(new ClosedError(`${this.target.name} was released`));
 
+    this.transport.leaderSearch.noteAttempt();
+
     const timeoutMs = Math.max(minReleaseTimeoutMs, hurry ? 0 : validMs);
     const hasLeft = await this.session.leave(this, timeoutMs, (ms) => this.#release(ms));
     return hasLeft || this.#progress === "released";

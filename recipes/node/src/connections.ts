@@ -16,6 +16,10 @@ const maxAnswerBytes = 8 << 20;
 const agentOptions = { keepAlive: true, maxFreeSockets: 32 };
 /** A handshake takes the CPU time of many requests. Too many in one turn of the event loop would delay the renewals. */
 const connectsPerTurn = 2;
+const leadsByHeader = new Map([
+  ["true", true],
+  ["false", false],
+]);
 
 export interface PostOptions {
   url: URL;
@@ -29,6 +33,8 @@ export interface Reply<T> {
   answer: T;
   /** A time just before the request was sent. A lease counts from it. */
   sent: number;
+  /** Whether the member leads. Older members and some proxies do not say. */
+  leads: boolean | undefined;
 }
 
 /** A pool of connections. Idle ones do not keep the process alive. */
@@ -118,7 +124,8 @@ export class Connections {
       // After a block of the event loop, the answer can arrive before Node has noted the end of the request. Until
       // then the connection is not free, and the next renewal would need a handshake.
       if (!call.writableFinished) await nextTurn();
-      return { answer: decode(response.statusCode ?? 0, body) as T, sent };
+      const leads = leadsByHeader.get(String(response.headers["coordd-leader"]));
+      return { answer: decode(response.statusCode ?? 0, body) as T, sent, leads };
     } catch (error) {
       if (error instanceof RefusedError || signal?.aborted) throw error;
       this.#retire(url, agent);

@@ -4,10 +4,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { UnknownCallError, unavailable, withGrant } from "./answers.js";
 import { Connections, type Reply } from "./connections.js";
 import { CertificateError, Code, RefusedError, type UnavailableError } from "./errors.js";
+import { LeaderSearch } from "./leader-search.js";
 import { Limiter } from "./limiter.js";
 import { Login } from "./login.js";
 import { PasswordGrace } from "./password.js";
 import type { Settings } from "./settings.js";
+import { now } from "./time.js";
 
 const maxSpareConnections = 16;
 /** A connection may stay silent after an outage has ended. With this limit, a client is back within 10 s. */
@@ -24,7 +26,7 @@ export interface CallOptions {
   connections?: Connections;
 }
 
-/** Stays with one member until it fails. */
+/** Stays with one member until it fails, or until `move`. */
 export class Transport {
   /** Each sort of call has its own limit, so that none starves another. Renewals have none. */
   readonly limiters = {
@@ -38,7 +40,10 @@ export class Transport {
     finish: new Limiter(32),
   } as const;
   readonly passwordGrace = new PasswordGrace();
+  readonly leaderSearch: LeaderSearch = new LeaderSearch(this);
   closed = false;
+  /** When a try of a call last failed. */
+  lastFailure = -Infinity;
   /** Is set from when a call has failed at every member until any call is answered. */
   outage: UnavailableError | undefined;
   readonly #common: Connections;
@@ -47,7 +52,10 @@ export class Transport {
   readonly #login: Login;
   #unanswered: { since: number; failures: Map<string, unknown> } | undefined; // the first failing call since an answer
   #urls: URL[];
-  #turn = 0; // how many members were left; it selects the present one
+  #turn = 0; // it selects the present member, and only grows
+  #turnAfterFailure = 0; // later turns were reached by `move`
+  #followerTurn: number | undefined; // of the member that has last said that it does not lead
+  readonly #reservedTurns = new WeakMap<Connections, number>(); // where reserved connections were last answered
 
   constructor(
     private readonly settings: Settings,
@@ -70,8 +78,8 @@ export class Transport {
     let leftMs = Math.max(takesMs + options.timeoutMs, 1);
     for (let tries = 0; leftMs > 0; tries++) {
       signal?.throwIfAborted();
-      const turn = this.#turn;
-      const url = this.#member();
+      const turn = tries === 0 ? this.#firstTurn(connections) : this.#turn;
+      const url = this.#member(turn);
       const loginMs = Math.min(leftMs, this.#tryTimeoutMs(tries, 0));
       const timeoutMs = Math.min(leftMs, this.#tryTimeoutMs(tries, takesMs));
       const post = (token: string) =>
@@ -80,6 +88,8 @@ export class Transport {
       try {
         const reply = await this.#login.withToken({ url, timeoutMs: loginMs, signal }, post);
         this.#noteAnswer();
+        if (turn === this.#turn) this.#followerTurn = reply.leads === false ? turn : undefined;
+        if (options.connections) this.#reservedTurns.set(connections, turn);
         return reply;
       } catch (error) {
         signal?.throwIfAborted();
@@ -93,6 +103,8 @@ export class Transport {
         this.#unanswered ??= { since: performance.now(), failures };
       }
       if (this.#turn === turn) this.#turn++; // otherwise another call has left that member already
+      this.#turnAfterFailure = this.#turn;
+      this.lastFailure = now();
       leftMs -= Math.min(performance.now() - start, timeoutMs); // any further time was the event loop's
       const allFailed = tries > 0 && this.#urls.every(({ origin }) => failures.has(origin));
       if (allFailed || leftMs <= 0) this.#reportOutage(unavailable(failures));
@@ -107,6 +119,19 @@ export class Transport {
   /** The number that selects the present member. */
   get turn(): number {
     return this.#turn;
+  }
+
+  /** Whether the present member has said that it does not lead. */
+  get isAtFollower(): boolean {
+    return this.#followerTurn === this.#turn;
+  }
+
+  /** Sends further calls to another member, unless the client has left that of `turn` meanwhile. */
+  move(turn: number, to: URL): void {
+    const index = this.#urls.findIndex(({ href }) => href === to.href);
+    if (this.#turn !== turn || index < 0) return;
+    const { length } = this.#urls;
+    this.#turn += (index + length - (turn % length)) % length;
   }
 
   /** Returns the other members than the one that a turn selects. */
@@ -146,12 +171,14 @@ export class Transport {
   }
 
   unreserve(connections: Connections): void {
+    this.#reservedTurns.delete(connections);
     if (this.closed || this.#spare.length >= maxSpareConnections) connections.close();
     else this.#spare.push(connections);
   }
 
   close(): void {
     this.closed = true;
+    this.leaderSearch.stop();
     for (const connections of [this.#common, this.#slow, ...this.#spare]) connections.close();
   }
 
@@ -184,8 +211,14 @@ export class Transport {
     return Math.min(takesMs + this.memberTimeoutMs * 2 ** doublings, maxTryMs);
   }
 
-  #member(): URL {
+  /** Reserved connections do not follow a `move`: with a busy event loop, a handshake could make a renewal late. */
+  #firstTurn(connections: Connections): number {
+    const reserved = this.#reservedTurns.get(connections) ?? this.#turn;
+    return reserved < this.#turnAfterFailure ? this.#turn : reserved;
+  }
+
+  #member(turn: number): URL {
     this.#urls = this.settings.urls();
-    return this.#urls[this.#turn % this.#urls.length] as URL;
+    return this.#urls[turn % this.#urls.length] as URL;
   }
 }

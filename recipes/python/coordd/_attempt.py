@@ -152,6 +152,7 @@ class Attempt(Claim):
     async def _run(self) -> None:
         await first(self._discarded)
         self._runtime.sessions.detach(self.session, self)
+        self._runtime.leader_search.note_attempt()
         pool, timeout, pause = self._runtime.cleanups, self._runtime.options.timeout, RETRY_SECONDS
         # While others keep the session alive, nothing expires. So even the refused release of a place is repeated.
         while not self._released and not self.session.discarded.done():

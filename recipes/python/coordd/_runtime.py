@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from ._events import Event
 from ._green import has_green_threads
+from ._leader_search import LeaderSearch
 from ._pool import Pool
 from ._queue import Queues
 from ._scheduler import Scheduler
@@ -41,3 +42,4 @@ class Runtime:
         self.cleanups = Pool(scheduler, transport, "cleanup", 8)  # They end what no holder releases.
         self.events = Pool(scheduler, transport, "event", 1)  # One thread keeps them in order.
         self.logs = Pool(scheduler, transport, "log", 1)
+        self.leader_search = LeaderSearch(transport, Pool(scheduler, transport, "search", 8))

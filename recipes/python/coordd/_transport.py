@@ -45,6 +45,7 @@ _USERS_ARE_OFF = (
 _MAX_HANDSHAKES = 2  # for each method
 _MAX_IDLE_CONNECTIONS = 64
 _MAX_ANSWER_BYTES = 8 << 20
+_LEADS = {"true": True, "false": False}  # by the header Coordd-Leader
 
 
 class _Connection:
@@ -54,6 +55,7 @@ class _Connection:
         self.turn = turn
         self.redirect = access.redirect()
         self.answered = False  # the last request, in full
+        self.leads: bool | None = None  # what the last answer said of its member, if anything
         self._prefix = url.path.rstrip("/")
         self.http = access.connection(url)
         self.http.timeout = min(max(deadline - now(), 0.001), _MAX_CONNECT_SECONDS)
@@ -69,6 +71,7 @@ class _Connection:
         with self.http.getresponse() as response:
             body = response.read(_MAX_ANSWER_BYTES)
             self.answered = response.isclosed() and self.http.sock is not None
+            self.leads = _LEADS.get(response.getheader("Coordd-Leader", ""))
         return decode(response.status, body)
 
 
@@ -94,15 +97,16 @@ class Outage:
         return error
 
 
-@dataclass(frozen=True)
+@dataclass
 class _Member:
     """The stay with one member. The keys are methods, because a member with a hanging disk still answers some."""
 
-    turn: int  # how many members were left before; it selects the URL
+    turn: int  # it selects the URL, and only grows
     idle: deque[_Connection]  # all stays share them
     began: float = -math.inf  # when the one before timed out, if it did
     answered: dict[str, float] = field(default_factory=dict)  # when it last did
     handshakes: dict[str, threading.Semaphore] = field(default_factory=dict)
+    leads: bool | None = None  # older members and some proxies do not say
 
 
 @dataclass(frozen=True)
@@ -122,7 +126,7 @@ def _explain_useless_login(refusal: RefusedError, token: _Token) -> Exception:
 
 
 class Transport:
-    """Stays with one member until it fails. Threads, signal handlers and forks may share it."""
+    """Stays with one member until it fails, or until move. Threads, signal handlers and forks may share it."""
 
     def __init__(self, access: Access, member_timeout: float) -> None:
         self._access = access
@@ -136,12 +140,18 @@ class Transport:
         self.password_grace = PasswordGrace()
         self.closed = False
         self.outage: Outage | None = None  # what all calls have met since the last answer
+        self.last_failure = -math.inf  # when a try of a call last failed
         self._logging_in = threading.Lock()
 
     @property
     def turn(self) -> int:
         """The number that selects the present member."""
         return self._member.turn
+
+    @property
+    def is_at_follower(self) -> bool:
+        """Whether the present member has said that it does not lead."""
+        return self._member.leads is False
 
     def other_turns(self, turn: int) -> list[int]:
         """Return the turns that select the other members than this one does."""
@@ -210,6 +220,20 @@ class Transport:
         """Try a call once, at the member of a turn. Its failure is no outage, and moves no other call."""
         return self._try(_Member(turn, self._idle_aside), method, request, now() + self._try_seconds(0, takes))
 
+    def answers_as_leader(self, turn: int, method: str, request: JSON) -> bool:
+        """Make a call like call_aside, on a connection of its own. Report whether the member says that it leads."""
+        member = _Member(turn, deque())
+        try:
+            self._try(member, method, request, now() + self._member_timeout)
+        finally:
+            self._take(member.idle, turn=math.inf)
+        return member.leads is True
+
+    def move(self, turn: int, later: int) -> None:
+        """Send further calls to the member of a later turn, unless the client has left that of turn meanwhile."""
+        if self._member.turn == turn:
+            self._member = _Member(later, self._idle)
+
     def close(self) -> None:
         """Close the idle connections, and keep none from now on."""
         self.closed = True
@@ -241,6 +265,7 @@ class Transport:
         try:
             return self._post(connection, "/coord.v1/" + method, request, deadline)
         finally:
+            member.leads = connection.leads
             if connection.answered and not self.closed and len(member.idle) < _MAX_IDLE_CONNECTIONS:
                 member.idle.append(connection)
             else:
@@ -291,6 +316,7 @@ class Transport:
             raise RefusedError(f"{url.geturl()}: {failure}", UNIMPLEMENTED) from None
 
     def _note_failure(self, member: _Member, failure: Exception, own: Outage) -> None:
+        self.last_failure = now()
         self.outage = shared = self.outage or Outage()
         for outage in own, shared:
             outage.add(self._url(member.turn).geturl(), failure, members=len(set(self._urls)))
