@@ -326,6 +326,9 @@ func serve(ctx context.Context, cfg coordd.Config, flags *pflag.FlagSet, logs *l
 		cfg.MemoryLimit = max(limit, coordd.MinMemoryLimit)
 		logs.Info("using the memory limit of the cgroup", "memory-limit", input.FormatSize(limit))
 	}
+	if err := raiseTimerSlack(); err != nil {
+		logs.Debug("lone writes take more CPU time", "error", err)
+	}
 	collecting, stop := context.WithCancel(ctx)
 	defer stop()
 	go (&collector{limit: cfg.MemoryLimit, log: logs.Logger}).run(collecting)
