@@ -1,14 +1,9 @@
 package connection
 
 import (
-	"cmp"
 	"context"
-	"iter"
 	"maps"
-	"math/rand/v2"
 	"slices"
-	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/balancer"
@@ -16,6 +11,7 @@ import (
 	"google.golang.org/grpc/balancer/pickfirst"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/internal/hedging"
 )
@@ -25,18 +21,13 @@ import (
 //
 //   - A request goes to the first member. A hedged copy goes to the first one that owes no answer to that request.
 //   - A member that fails a request moves to the end.
+//   - A member that has forwarded a write moves behind those that may be the leader, but not behind those that have failed.
 //   - Streams go to all members in turn. The end of a stream does not tell whether its member has failed, and a caller
 //     that opens a new one relies on reaching another member. Only the first streams of a session follow its requests.
 //
 // The balancer only chooses members. It never sends or repeats a request.
 
-const (
-	balancerName = "coordd_one_member"
-
-	// shuffleInterval is how long a client keeps its order. A member that was restarted gets its share of the clients
-	// back within this time.
-	shuffleInterval = time.Minute
-)
+const balancerName = "coordd_one_member"
 
 // gRPC finds balancers only by name, in a registry that is not safe to change after initialization.
 func init() {
@@ -89,7 +80,7 @@ type orderedConn struct {
 }
 
 func newOrderedConn(conn balancer.ClientConn, failed func()) *orderedConn {
-	return &orderedConn{ClientConn: conn, order: &memberOrder{ranks: map[string]float64{}}, failed: failed}
+	return &orderedConn{ClientConn: conn, order: new(memberOrder), failed: failed}
 }
 
 func (c *orderedConn) UpdateState(state balancer.State) {
@@ -102,7 +93,7 @@ func (c *orderedConn) UpdateState(state balancer.State) {
 
 	// Without a connection, gRPC's own picker makes requests wait, or tells them why they fail.
 	if len(connected) > 0 {
-		state.Picker = &picker{roundRobin: state.Picker, connected: connected, order: c.order, failed: c.failed}
+		state.Picker = &picker{roundRobin: state.Picker, connected: connected, addresses: slices.Collect(maps.Keys(connected)), order: c.order, failed: c.failed}
 	}
 	c.ClientConn.UpdateState(state)
 }
@@ -111,6 +102,7 @@ func (c *orderedConn) UpdateState(state balancer.State) {
 type picker struct {
 	roundRobin balancer.Picker
 	connected  map[string]balancer.Picker // by address; each picks the connection to that member
+	addresses  []string                   // the keys of connected
 	order      *memberOrder
 	failed     func()
 }
@@ -120,13 +112,16 @@ func (p *picker) Pick(call balancer.PickInfo) (balancer.PickResult, error) {
 		return p.pickForStream(call)
 	}
 
-	address, done := hedging.Choose(call.Ctx, p.order.sorted(maps.Keys(p.connected)))
+	address, done := hedging.Choose(call.Ctx, p.order.sorted(p.addresses))
 	result, err := p.connected[address].Pick(call)
 	result.Done = func(end balancer.DoneInfo) {
 		done()
-		if !isServed(end.Err) {
-			p.order.moveToEnd(address)
+		switch {
+		case !isServed(end.Err):
+			p.order.noteFailure(address)
 			p.failed()
+		case len(end.Trailer[coordv1.ForwardedTrailer]) > 0:
+			p.order.noteForwarding(address)
 		}
 	}
 	return result, err
@@ -136,7 +131,7 @@ func (p *picker) pickForStream(call balancer.PickInfo) (balancer.PickResult, err
 	if !hedging.FollowsRequests(call.Ctx) {
 		return p.roundRobin.Pick(call)
 	}
-	first := p.order.sorted(maps.Keys(p.connected))[0]
+	first := p.order.sorted(p.addresses)[0]
 	return p.connected[first].Pick(call)
 }
 
@@ -148,37 +143,4 @@ func isServed(err error) bool {
 		return true
 	}
 	return false
-}
-
-// memberOrder is the order in which one client prefers the members. It outlasts their connections.
-type memberOrder struct {
-	mu       sync.Mutex
-	ranks    map[string]float64 // by address, lowest first: a random number below 1, or the value of failures at its last failure
-	failures int
-	shuffled time.Time
-}
-
-// sorted returns the addresses of members, the preferred one first.
-func (o *memberOrder) sorted(addresses iter.Seq[string]) []string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
-	if time.Since(o.shuffled) >= shuffleInterval {
-		clear(o.ranks)
-		o.shuffled = time.Now()
-	}
-	for address := range addresses {
-		if _, isRanked := o.ranks[address]; !isRanked {
-			o.ranks[address] = rand.Float64()
-		}
-	}
-	return slices.SortedFunc(addresses, func(a, b string) int { return cmp.Compare(o.ranks[a], o.ranks[b]) })
-}
-
-func (o *memberOrder) moveToEnd(address string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
-	o.failures++
-	o.ranks[address] = float64(o.failures)
 }

@@ -15,9 +15,11 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/coordd/coordd/proto/coordv1"
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes"
 	"github.com/coordd/coordd/recipes/connection"
@@ -137,6 +139,64 @@ func TestClientLeavesOnlyAMemberThatFails(t *testing.T) {
 			}
 		})
 	}
+}
+
+// forward answers as a follower answers a write.
+func forward(ctx context.Context) error {
+	return grpc.SetTrailer(ctx, metadata.Pairs(coordv1.ForwardedTrailer, "true"))
+}
+
+// lead makes all other members forward. leader may be nil.
+func (c *cluster) lead(leader *countingMember) {
+	for _, m := range c.members {
+		m.fail(forward)
+	}
+	if leader != nil {
+		leader.illness.Store(nil)
+	}
+}
+
+func TestWriterFollowsTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		for i, leader := range c.members {
+			c.lead(leader)
+			time.Sleep(time.Minute)
+			c.putMany()
+			if c.serving() != leader {
+				t.Errorf("a minute after member %d became the leader, the writes go to another one", i)
+			}
+		}
+	})
+}
+
+func TestWriterWithoutTheLeaderSettles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		first := c.serving()
+		c.lead(nil)
+		c.putMany()
+		if c.serving() != first {
+			t.Error("all members forward, and the client has not returned to its first choice")
+		}
+	})
+}
+
+func TestWriterPrefersAFollowerToALeaderThatHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		leader := c.members[0]
+		c.lead(leader)
+		c.putMany()
+
+		leader.fail(silence)
+		if _, err := c.put(t.Context()); err == nil {
+			t.Fatal("a silent member has answered")
+		}
+		if called := c.calledBy(c.putMany); slices.Contains(called, leader) {
+			t.Error("the followers have sent the client back to the silent member")
+		}
+	})
 }
 
 func TestHedgedRequestTriesEachMemberOnce(t *testing.T) {

@@ -1,7 +1,8 @@
 // Package connection turns endpoints and an identity into a client of coordd or etcd. All programs of coordd connect
 // through it, so all their clients behave alike:
 //
-//   - They send their requests to one member, which they choose at random, and again each minute.
+//   - They send their requests to one member, which they choose at random, and again each minute. Once they write, they
+//     prefer coordd's leader, if it is among their endpoints.
 //   - They leave a member that has stopped answering, and one that still waits for its cluster.
 //   - No degraded member stops a login.
 //   - They are back within 10 s after an outage of any length.
@@ -34,6 +35,10 @@ const (
 	// maxReconnectDelay replaces gRPC's two minutes. If the network drops packets, it adds to the 5 s between the last SYN
 	// and connectTimeout.
 	maxReconnectDelay = 3 * time.Second
+
+	// windowBytes is the flow-control window of each connection and stream, and so what a stream that nobody reads can buffer.
+	// gRPC would adapt the windows instead, up to 16 MiB, for which it sends a ping after each answer on a quiet connection.
+	windowBytes = 4 << 20
 )
 
 // Configure reads the files of an identity, and returns a configuration for [New]. Without endpoints, those of the
@@ -71,7 +76,8 @@ func Configure(endpoints []string, id Identity) (clientv3.Config, error) {
 func New(config clientv3.Config) (*clientv3.Client, error) {
 	delays := backoff.DefaultConfig
 	delays.MaxDelay = maxReconnectDelay
-	config.DialOptions = slices.Concat(useBalancer(), config.DialOptions, []grpc.DialOption{
+	windows := []grpc.DialOption{grpc.WithStaticConnWindowSize(windowBytes), grpc.WithStaticStreamWindowSize(windowBytes)}
+	config.DialOptions = slices.Concat(useBalancer(), windows, config.DialOptions, []grpc.DialOption{
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: delays, MinConnectTimeout: connectTimeout}),
 		skipJoining(len(config.Endpoints)),
 		reportNoUsers(),
