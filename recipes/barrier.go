@@ -84,7 +84,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 			}
 			return resp.Header.Revision, len(txn.Key(resp, 0).GetValue()) == 0, nil
 		}
-		return b.session.watches.Follow(ctx, key, poll, func(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
+		return b.session.pollThenFollow(ctx, key, poll, func(_ context.Context, changes []*clientv3.Event) (open bool, err error) {
 			return slices.ContainsFunc(changes, func(ev *clientv3.Event) bool { return len(ev.Kv.Value) == 0 }), nil
 		})
 	})

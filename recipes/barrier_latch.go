@@ -107,7 +107,7 @@ func (l *Latch) Wait(ctx context.Context) error {
 			now, err = l.read(ctx)
 			return now.revision, now.remaining == 0, err
 		}
-		return l.session.watches.Follow(ctx, l.path+"/", poll, now.apply, clientv3.WithPrefix())
+		return l.session.pollThenFollow(ctx, l.path+"/", poll, now.apply, clientv3.WithPrefix())
 	})
 }
 

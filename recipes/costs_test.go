@@ -281,3 +281,39 @@ func chargeGates(f *expectedCost) {
 	f.charge("`Latch.Wait`, open", 0, 1, bind(l.Wait))
 	f.charge("`Latch.Delete`", 1, 1, bind(l.Delete))
 }
+
+// watchSpy counts the watches that a stream creates below a prefix.
+type watchSpy struct {
+	grpc.ClientStream
+	prefix  string
+	created *atomic.Int64
+}
+
+func (s watchSpy) SendMsg(m any) error {
+	if r, ok := m.(*pb.WatchRequest); ok && strings.HasPrefix(string(r.GetCreateRequest().GetKey()), s.prefix) {
+		s.created.Add(1)
+	}
+	return s.ClientStream.SendMsg(m)
+}
+
+func TestCostsOfAnOpenBarrierOrLatchHaveNoWatch(t *testing.T) {
+	onEachStore(t, func(f *fixture) {
+		var created atomic.Int64
+		client := dial(f.T, f.client.Endpoints()[0], grpc.WithChainStreamInterceptor(func(
+			ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
+			stream, err := open(ctx, desc, cc, method, opts...)
+			return watchSpy{stream, f.options.Prefix, &created}, err
+		}))
+		s := openSession(f.T, client, 60)
+		latch := f.latch(s, "latch")
+		testenv.Must(f, latch.Set(f.Context(), 1))
+		testenv.Must(f, latch.CountDown(f.Context(), "a"))
+
+		testenv.Must(f, latch.Wait(f.Context()))
+		testenv.Must(f, f.barrier(s, "barrier").Wait(f.Context()))
+		if created.Load() != 0 {
+			f.Errorf("the waits have opened %d watches, want none", created.Load())
+		}
+	})
+}

@@ -339,16 +339,8 @@ func (p *grantRequest) grantAsFirst(ctx, callCtx context.Context) error {
 		return revision, p.granted(), err
 	}
 
-	revision, granted, err := poll(ctx)
-	if granted || err != nil {
-		return err
-	}
-
 	from, to := p.granter.freed()
-	if p.session.store.isCoordd.Load() {
-		return p.session.watches.FollowSince(ctx, revision, from, poll, clientv3.WithRange(to))
-	}
-	return p.session.watches.Follow(ctx, from, poll, nil, clientv3.WithRange(to))
+	return p.session.pollThenFollow(ctx, from, poll, nil, clientv3.WithRange(to))
 }
 
 // decideAsFirst reads the store, and decides as if the request were first in the queue.

@@ -111,6 +111,19 @@ func (s *Session) putDelayed(key, value string) []clientv3.Op {
 	return []clientv3.Op{s.put(key, value), clientv3.OpPut(key+keys.DelaySuffix, value, clientv3.WithLease(s.delayLease))}
 }
 
+// pollThenFollow is watch.Streams.Follow for a caller that often need not wait. If the first poll ends the wait, it opens no watch.
+func (s *Session) pollThenFollow(ctx context.Context, key string, poll watch.Poll, apply watch.Apply, opts ...clientv3.OpOption) error {
+	polled, done, err := poll(ctx)
+	if done || err != nil {
+		return err
+	}
+
+	if !s.store.isCoordd.Load() {
+		return s.watches.Follow(ctx, key, poll, apply, opts...)
+	}
+	return s.watches.FollowSince(ctx, polled, key, poll, apply, opts...)
+}
+
 // Close ends the session and everything held with it. It waits for the session's goroutines, gives back the items of
 // interrupted consumers, and tries for up to ten seconds to revoke the lease. An error means that the revocation was
 // not confirmed, and the lease lasts for up to its TTL. Further calls, and calls after Detach, return the

@@ -26,33 +26,28 @@ func (s *Streams) Follow(ctx context.Context, key string, poll Poll, apply Apply
 
 // FollowSince is Follow for a caller that has just polled, at a revision. Its watch starts there, which saves a poll. Use it only
 // on coordd, where such a watch starts at once.
-func (s *Streams) FollowSince(ctx context.Context, polled int64, key string, poll Poll, opts ...clientv3.OpOption) (err error) {
-	var done bool
+func (s *Streams) FollowSince(ctx context.Context, polled int64, key string, poll Poll, apply Apply, opts ...clientv3.OpOption) error {
+	f := follower{poll: poll, apply: apply, polled: polled}
 	for resp := range s.Await(ctx, key, append(slices.Clip(opts), clientv3.WithRev(polled+1))...) {
-		if len(After(polled, resp.Events)) == 0 {
-			continue
-		}
-		if polled, done, err = poll(ctx); done || err != nil {
+		if done, err := f.take(ctx, resp.Events); done || err != nil {
 			return err
 		}
 	}
 
 	// The watch has broken, perhaps because its revision is compacted.
-	return s.Follow(ctx, key, poll, nil, opts...)
+	return s.Follow(ctx, key, poll, apply, opts...)
 }
 
 // FollowWatch is Follow for any watch. Each iteration over the watch begins it again.
 func (s *Streams) FollowWatch(ctx context.Context, watch iter.Seq[clientv3.WatchResponse], poll Poll, apply Apply) (err error) {
-	var polled int64
+	f := follower{poll: poll, apply: apply}
 	var done bool
 	for {
 		for resp := range watch {
-			news := After(polled, resp.Events)
-			switch {
-			case resp.Created, len(news) > 0 && apply == nil:
-				polled, done, err = poll(ctx)
-			case len(news) > 0:
-				done, err = apply(ctx, news)
+			if resp.Created {
+				done, err = f.read(ctx)
+			} else {
+				done, err = f.take(ctx, resp.Events)
 			}
 			if done || err != nil {
 				return err
@@ -61,7 +56,7 @@ func (s *Streams) FollowWatch(ctx context.Context, watch iter.Seq[clientv3.Watch
 
 		// A watch that is broken or refused says nothing about the keys.
 		if ctx.Err() == nil {
-			polled, done, err = poll(ctx)
+			done, err = f.read(ctx)
 		}
 		if done || err != nil {
 			return err
@@ -71,6 +66,31 @@ func (s *Streams) FollowWatch(ctx context.Context, watch iter.Seq[clientv3.Watch
 			return err
 		}
 	}
+}
+
+// follower passes the changes of keys to the functions of one caller.
+type follower struct {
+	poll   Poll
+	apply  Apply
+	polled int64 // revision of the last poll
+}
+
+// read polls.
+func (f *follower) read(ctx context.Context) (done bool, err error) {
+	f.polled, done, err = f.poll(ctx)
+	return done, err
+}
+
+// take reacts to those events that the last poll has not seen.
+func (f *follower) take(ctx context.Context, events []*clientv3.Event) (done bool, err error) {
+	news := After(f.polled, events)
+	switch {
+	case len(news) == 0:
+		return false, nil
+	case f.apply == nil:
+		return f.read(ctx)
+	}
+	return f.apply(ctx, news)
 }
 
 // After returns the events that are newer than a revision.
