@@ -102,7 +102,7 @@ func (e *entry) tryRemove() (gone bool) {
 // ends. It calls tried after the first try.
 func (e *entry) keepRemoving(remove removeFunc, tried func()) {
 	for backoff := watch.RetryDelay; ; backoff = min(2*backoff, e.session.ttl/3) {
-		err := e.session.store.try(e.session.ctx, func(ctx context.Context) error {
+		err := e.session.store.tryRelease(e.session.ctx, func(ctx context.Context) error {
 			_, err := remove(ctx)
 			return err
 		})

@@ -98,7 +98,13 @@ func (e *entry) deletes() []clientv3.Op {
 	if e.ambiguous() {
 		opts = append(opts, clientv3.WithPrevKV())
 	}
-	return append([]clientv3.Op{e.layout().deleteKey(e.key, opts...)}, txn.DeletePrefixes(e.relatedKeys...)...)
+
+	ops := make([]clientv3.Op, 0, 1+len(e.relatedKeys)) // an Op is large, so the slice should not grow
+	ops = append(ops, e.layout().deleteKey(e.key, opts...))
+	for _, key := range e.relatedKeys {
+		ops = append(ops, txn.DeletePrefix(key))
+	}
+	return ops
 }
 
 // removeRest deletes e's remaining keys when somebody else has deleted its key.

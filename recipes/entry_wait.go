@@ -165,7 +165,7 @@ func (w *waiter) ahead(ctx context.Context) (*predecessor, error) {
 }
 
 // settle returns when w is first. ahead and err are the results of enter. After an error, it abandons w. ctx ends with callCtx,
-// the caller's context, and with w.
+// the caller's context, and with the session. If w must wait, it also ends with w.
 func (w *waiter) settle(ctx, callCtx context.Context, ahead *predecessor, err error) error {
 	if err == nil || errors.Is(err, ErrLocked) {
 		w.warn(ctx, w.otherKinds, 0)

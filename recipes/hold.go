@@ -182,7 +182,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	ctx, stop := contexts.Merge(ctx, e.session.ctx)
 	defer stop()
 	var held bool
-	err := e.session.store.repeat(ctx, func(ctx context.Context) (err error) {
+	err := e.session.store.repeatRelease(ctx, func(ctx context.Context) (err error) {
 		held, err = h.remove(ctx)
 		return err
 	})

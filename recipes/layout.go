@@ -85,7 +85,7 @@ func (ownLayout) recognize(e *entry, found *mvccpb.KeyValue, answers []*pb.Respo
 }
 
 func (ownLayout) deleteKey(key string, opts ...clientv3.OpOption) clientv3.Op {
-	return clientv3.OpDelete(key, append(opts, clientv3.WithPrefix())...)
+	return txn.DeletePrefix(key, opts...)
 }
 
 func (ownLayout) leftovers(e *entry) []string { return append(slices.Clip(e.relatedKeys), e.key+"/") }

@@ -112,11 +112,15 @@ func (c *lockerCall) awaitSilence(ctx context.Context) {
 // wait waits in the process and then in the store. If limit ends first, the error is its cause. limit does not interrupt
 // the request that enters the store's queue: the key of that request could make the next try fail.
 func (c *lockerCall) wait(ctx, limit context.Context) (*Hold, error) {
-	waiting, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	onWait := func() {
-		context.AfterFunc(limit, func() { stop(context.Cause(limit)) })
-		c.notifyWaiting()
+	waiting, onWait := ctx, c.notifyWaiting
+	if c.MaxWait > 0 {
+		var stop context.CancelCauseFunc
+		waiting, stop = context.WithCancelCause(ctx)
+		defer stop(nil)
+		onWait = func() {
+			context.AfterFunc(limit, func() { stop(context.Cause(limit)) })
+			c.notifyWaiting()
+		}
 	}
 
 	hasAsked := false

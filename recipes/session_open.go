@@ -99,7 +99,7 @@ func baseSession(ctx context.Context, client *clientv3.Client, now func() time.D
 	s := &Session{client: client, host: hostname(), now: now}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	s.tasks = tasks.NewGroup(s.ctx)
-	s.store = &requester{session: s, inFlight: make(chan struct{}, maxRequests)}
+	s.store = &requester{session: s, inFlight: make(localTurns, maxRequests)}
 	s.renewals.reconnected = make(chan struct{}, 1)
 	return s
 }

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/coordd/coordd/proto/storeerr"
 	"github.com/coordd/coordd/recipes/internal/hedging"
@@ -40,7 +41,7 @@ const (
 // requester sends the requests of a session. It is safe for concurrent use.
 type requester struct {
 	session  *Session
-	inFlight chan struct{} // has a value for each try; renewals do not count
+	inFlight localTurns // has a value for each try; renewals and releases do not count
 	budget   retryBudget
 
 	// translatesKeys says that the client's KV is not etcd's plain one, and so may translate keys, as for a namespace.
@@ -100,6 +101,11 @@ func (r *requester) get(ctx context.Context, key string, opts ...clientv3.OpOpti
 // repeat tries a step until it is answered, is refused permanently or finds ownership lost, or until ctx ends. The step must be
 // safe to repeat.
 func (r *requester) repeat(ctx context.Context, step func(context.Context) error) error {
+	return r.repeatWithin(ctx, r.inFlight, step)
+}
+
+// repeatWithin is repeat, whose tries count against the given bound.
+func (r *requester) repeatWithin(ctx context.Context, inFlight localTurns, step func(context.Context) error) error {
 	s := r.session
 	if s.kind.servesOneCall() {
 		err := step(ctx)
@@ -111,7 +117,7 @@ func (r *requester) repeat(ctx context.Context, step func(context.Context) error
 
 	var backoff time.Duration
 	for {
-		err := r.try(ctx, step)
+		err := r.tryWithin(ctx, inFlight, step)
 		if storeerr.Is(err, rpctypes.ErrLeaseNotFound) {
 			s.end(ErrLeaseGone)
 			return context.Cause(s.ctx)
@@ -171,16 +177,23 @@ func (r *requester) persistent() txn.Sender {
 
 // try runs a step once. A member without a leader refuses it at once, so that the next try can go to another one.
 func (r *requester) try(ctx context.Context, step func(context.Context) error) error {
+	return r.tryWithin(ctx, r.inFlight, step)
+}
+
+// tryWithin is try, which counts against the given bound. The timeout begins when the bound has room.
+func (r *requester) tryWithin(ctx context.Context, inFlight localTurns, step func(context.Context) error) error {
 	select {
-	case r.inFlight <- struct{}{}:
-		defer func() { <-r.inFlight }()
+	case inFlight <- struct{}{}:
+		defer inFlight.release()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, r.timeout())
 	defer cancel()
-	return step(clientv3.WithRequireLeader(ctx))
+
+	// This is clientv3.WithRequireLeader, without its copy of the metadata.
+	return step(metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader))
 }
 
 // pauseAfter waits after a try that has failed. If ctx ends before, the error also says why a member has refused that try.

@@ -36,7 +36,7 @@ func LeaseAttempt(lease clientv3.LeaseID) string {
 
 // EtcdKey returns the key of an attempt below an EtcdPath.
 func EtcdKey(path string, lease clientv3.LeaseID, attempt string, mode fence.Mode) string {
-	key := fmt.Sprintf("%s%x", path, int64(lease))
+	key := path + strconv.FormatInt(int64(lease), 16)
 	if attempt != LeaseAttempt(lease) {
 		key += "-" + attempt
 	}

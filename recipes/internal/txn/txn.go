@@ -77,10 +77,16 @@ func ModifiedAt(key string, revision int64) clientv3.Cmp {
 // Unchanged compares that the key has not changed since kv was read.
 func Unchanged(kv *mvccpb.KeyValue) clientv3.Cmp { return ModifiedAt(string(kv.Key), kv.ModRevision) }
 
-// DeletePrefixes returns the deletions of keys and of the keys below them.
+// DeletePrefix returns the deletion of a key, which is not empty, and of the keys below it.
+func DeletePrefix(key string, opts ...clientv3.OpOption) clientv3.Op {
+	// With clientv3.WithPrefix, OpDelete would build one more Op to check its options.
+	return clientv3.OpDelete(key, append(opts, clientv3.WithRange(clientv3.GetPrefixRangeEnd(key)))...)
+}
+
+// DeletePrefixes returns DeletePrefix for each key.
 func DeletePrefixes(keys ...string) (ops []clientv3.Op) {
 	for _, key := range keys {
-		ops = append(ops, clientv3.OpDelete(key, clientv3.WithPrefix()))
+		ops = append(ops, DeletePrefix(key))
 	}
 	return ops
 }
