@@ -15,7 +15,7 @@ const (
 	// timerSlack is how much later than asked the kernel may end a sleep of the member. While the member works or syncs, Go's
 	// monitor thread sleeps for only 20 µs at a time, and its wake-ups take a fifth of the CPU time of a lone commit. The member's
 	// own timers are far longer than this, and no network event or sync is delayed.
-	timerSlack = time.Millisecond
+	timerSlack = 2 * time.Millisecond
 )
 
 // raiseTimerSlack gives timerSlack to all threads, unless the operator has set a slack. Later threads inherit it. It fails in a

@@ -22,7 +22,7 @@ func TestTimerSlack(t *testing.T) {
 		inherited uintptr
 		want      string
 	}{
-		"by default":          {50_000, "1000000"},
+		"by default":          {50_000, "2000000"},
 		"set by the operator": {10_000, "10000"},
 	} {
 		t.Run(name, func(t *testing.T) {
