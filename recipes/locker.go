@@ -196,6 +196,7 @@ func (l Locker) holdOnce(
 		cleanup, cancel := contexts.ForCleanup(ctx)
 		defer cancel()
 		err = errors.Join(err, releaseAfterWork(cleanup, hold))
+		c.leaveSession()
 		left := mayHaveKeys
 		if err == nil && hold.leftNothing() {
 			left = hasNoKeys

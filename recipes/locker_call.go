@@ -31,8 +31,9 @@ type lockerCall struct {
 	group    *callGroup
 	began    time.Time
 
-	queue  *callQueue // during acquire
-	waited bool       // whether Notify was told so
+	queue        *callQueue // during acquire
+	waited       bool       // whether Notify was told so
+	leaveSession func()     // is set with the hold, and must be called after its release
 }
 
 // acquire waits for a hold as long as ctx and the options allow.
@@ -139,7 +140,7 @@ func (c *lockerCall) wait(ctx, limit context.Context) (*Hold, error) {
 
 // ask acquires from the store, and tells the queue what the store answers. onWait is called when the caller must wait there.
 func (c *lockerCall) ask(ctx context.Context, how waitMode, onWait func()) (*Hold, error) {
-	return c.group.acquireInSession(ctx, c.target, func(ctx context.Context, s *Session) (*Hold, error) {
+	return c.acquireInSession(ctx, func(ctx context.Context, s *Session) (*Hold, error) {
 		waits := false
 		options := &callOptions{identity: c.Identity, reportsHold: true, onLoss: c.queue.noteAnswer, onWait: func() {
 			waits = true

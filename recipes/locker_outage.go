@@ -13,15 +13,15 @@ import (
 // sessionAcquirer is one acquisition with a given session.
 type sessionAcquirer func(context.Context, *Session) (*Hold, error)
 
-// acquireInSession counts the caller toward a session until its wait or its hold has ended.
-func (g *callGroup) acquireInSession(ctx context.Context, t target, acquire sessionAcquirer) (*Hold, error) {
-	sessions, leave := g.joinSession()
+// acquireInSession counts the call toward a session until its wait has failed, or else until c.leaveSession.
+func (c *lockerCall) acquireInSession(ctx context.Context, acquire sessionAcquirer) (*Hold, error) {
+	sessions, leave := c.group.joinSession()
 	hold, err := acquireThroughOutages(ctx, sessions, acquire)
 	if err != nil {
 		leave()
-		return nil, explainDenial(err, t.name)
+		return nil, explainDenial(err, c.target.name)
 	}
-	context.AfterFunc(hold.Context(), leave)
+	c.leaveSession = leave
 	return hold, nil
 }
 
