@@ -101,8 +101,11 @@ func (e *entry) tryRemove() (gone bool) {
 // more rarely, until the store confirms that e is gone or was never there. If e may return, it goes on until the session
 // ends. It calls tried after the first try.
 func (e *entry) keepRemoving(remove removeFunc, tried func()) {
+	inFlight, leave := e.removalBound()
+	defer leave()
+
 	for backoff := watch.RetryDelay; ; backoff = min(2*backoff, e.session.ttl/3) {
-		err := e.session.store.tryRelease(e.session.ctx, func(ctx context.Context) error {
+		err := e.session.store.tryWithin(e.session.ctx, inFlight, func(ctx context.Context) error {
 			_, err := remove(ctx)
 			return err
 		})

@@ -181,8 +181,10 @@ func (h *Hold) Unlock(ctx context.Context) error {
 	}
 	ctx, stop := contexts.Merge(ctx, e.session.ctx)
 	defer stop()
+	inFlight, leave := e.removalBound()
+	defer leave()
 	var held bool
-	err := e.session.store.repeatRelease(ctx, func(ctx context.Context) (err error) {
+	err := e.session.store.repeatWithin(ctx, inFlight, func(ctx context.Context) (err error) {
 		held, err = h.remove(ctx)
 		return err
 	})

@@ -41,7 +41,7 @@ const (
 // requester sends the requests of a session. It is safe for concurrent use.
 type requester struct {
 	session  *Session
-	inFlight localTurns // has a value for each try; renewals and releases do not count
+	inFlight localTurns // has a value for each try; renewals do not count, and for releases see removalBound
 	budget   retryBudget
 
 	// translatesKeys says that the client's KV is not etcd's plain one, and so may translate keys, as for a namespace.

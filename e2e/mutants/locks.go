@@ -99,7 +99,7 @@ var locks = []mutant{
 		edit{"recipes/session_keepalive.go", `err == nil && now.Header.GetRaftTerm() > answer.GetRaftTerm()`, `now == nil && false`}),
 	mutate("locks/waits-without-leader", "a request waits at a member without a leader",
 		test{unitTest, "./recipes", "TestMemberWithoutALeaderLeavesNoTombstone"},
-		edit{"recipes/session_requests.go", `return step(clientv3.WithRequireLeader(ctx))`, `return step(ctx)`}),
+		edit{"recipes/session_requests.go", `rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader))`, `"unknown", "true"))`}),
 	mutate("locks/refusal-leaves-mark", "locks that a limit refuses fill that limit",
 		test{unitTest, "./recipes", "TestRefusedLocksLeaveNothing"},
 		edit{"recipes/entry_create.go", `!storeerr.MayHaveApplied(err) || coordv1.LacksSpace(err) {`, `!storeerr.MayHaveApplied(err) {`}),
