@@ -269,8 +269,8 @@ bench-growth: build peers ## what operations cost as keys, waiters, history and 
 bench-headline: build peers ## WithLock on coordd and etcd's Mutex on etcd, with three members, TLS and users; about 5 minutes
 	$(GO) run ./e2e/bench -run '^headline' -duration 3s -pairs 5
 
-bench-manual: bench-programs ## the figures and the chart of docs/explanation/performance.md; about 12 minutes (needs root)
-	$(GO) run ./e2e/bench -duration 3s -pairs 3 -chart docs/images/performance.svg \
+bench-manual: bench-programs ## the figures and the chart of docs/explanation/performance.md; about 15 minutes (needs root)
+	$(GO) run ./e2e/bench -duration 3s -pairs 5 -chart docs/images/performance.svg \
 		-run '^(headline: (64|a lone|handovers, 16)|recipes: Go, (election, 64|queue, 1 |barrier, 1 )|lock: (Python|Node|command), alone|production: (put|get)|memory: production|failover: no writes)'
 	$(GO) run ./e2e/bench -pauses -pairs 3 -run '^pause: (Go in both layouts|Python|Node), (a follower|the leader) loses'
 

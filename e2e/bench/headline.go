@@ -34,15 +34,19 @@ func headlineSetup() setup {
 	twoRequests := alone(requests, 2)
 	all := []*workload{
 		{Name: "headline: 64 free locks", measure: freeLocks(lockPrefix), targets: []target{
-			twoRequests, atLeast(perSecond, 1.6), atMost(cpuPerOp, 0.65), atMost(clientCPU, 2.1),
+			twoRequests, atLeast(perSecond, 1.8), atMost(cpuPerOp, 0.65), atMost(clientCPU, 2.1),
 		}},
 		{Name: "headline: 64 free locks in both layouts", measure: freeLocks(dataPrefix), targets: []target{
-			twoRequests, atLeast(perSecond, 1.3),
+			twoRequests, atLeast(perSecond, 1.55),
 		}},
-		{Name: "headline: a lone lock", measure: loneLock, targets: []target{twoRequests, alone(twoPuts, 1.45)}},
+		{Name: "headline: a lone lock", measure: loneLock, targets: []target{twoRequests, atLeast(perSecond, 1.45), alone(twoPuts, 1.45)}},
 	}
 	for _, waiters := range []int{2, 16, 256} {
-		all = append(all, &workload{Name: fmt.Sprintf("headline: handovers, %d waiters", waiters), measure: handovers(waiters)})
+		w := &workload{Name: fmt.Sprintf("headline: handovers, %d waiters", waiters), measure: handovers(waiters)}
+		if waiters == 16 {
+			w.targets = []target{atLeast(perSecond, 4)}
+		}
+		all = append(all, w)
 	}
 	return setup{members: 3, secure: true, prepare: createLockUser, workloads: all}
 }

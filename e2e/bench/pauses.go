@@ -21,7 +21,7 @@ type memberFault struct {
 	victims int           // how many of them fail
 	leader  bool          // the victim is the leader
 	frozen  bool          // only the process stops; its machine still acknowledges packets
-	target  time.Duration // for the pauses of Go's clients
+	target  time.Duration // for the pauses of Go's clients; the others, which send no copies, may take twice as long
 }
 
 // pauseSetups returns the workloads in which members fail under a contended lock. They need root.
@@ -40,8 +40,8 @@ func pauseSetups() []setup {
 		}
 		add("Go", withLockClient(ownLayoutLockName), alone(paused, f.target.Seconds()))
 		add("Go in both layouts", withLockClient(lockName), alone(paused, f.target.Seconds()))
-		add("Python", pythonClient)
-		add("Node", nodeClient)
+		add("Python", pythonClient, alone(paused, 2*f.target.Seconds()))
+		add("Node", nodeClient, alone(paused, 2*f.target.Seconds()))
 	}
 	return []setup{{workloads: append(all, standbyWorkloads()...)}}
 }

@@ -27,6 +27,8 @@ type goRecipe struct {
 	group int
 	// requests is the target for one use by a lone caller; 0 means none.
 	requests float64
+	// rate is the target for the uses of a lone caller, as a multiple of etcd's; 0 means none.
+	rate float64
 	// maxEtcdCallers leaves out etcd in the rows with more callers; 0 means no limit.
 	maxEtcdCallers int
 }
@@ -55,7 +57,7 @@ func goRecipeSetup() setup {
 		{name: "semaphore of 8", ours: takingASlot, requests: 2},
 		{name: "job", ours: runningOnce},
 		{name: "queue", ours: queueing, etcd: queueingOnEtcd, requests: 4, maxEtcdCallers: 64}, // 1,000 take minutes
-		{name: "barrier", ours: passingABarrier, etcd: passingABarrierOnEtcd, group: 1000},
+		{name: "barrier", ours: passingABarrier, etcd: passingABarrierOnEtcd, group: 1000, rate: 1},
 		{name: "double barrier", ours: meeting, etcd: meetingOnEtcd, group: recipes.MaxParties},
 		{name: "latch", ours: countingDown, group: 1000},
 	} {
@@ -73,6 +75,9 @@ func (r goRecipe) workload(callers int) *workload {
 	}
 	if callers == 1 && r.requests > 0 {
 		w.targets = []target{alone(requests, r.requests)}
+	}
+	if callers == 1 && r.rate > 0 {
+		w.targets = append(w.targets, atLeast(perSecond, r.rate))
 	}
 
 	if r.etcd == nil {

@@ -9,7 +9,7 @@ func production(shrink int) setup {
 	return setup{members: 3, keys: keys, secure: true, workloads: []*workload{
 		{Name: headlinePuts, measure: calls{300, 30, putting(keys, valueBytes)}.drive, targets: []target{atMost(cpuPerOp, 0.22), atLeast(perSecond, 3)}},
 		{Name: "production: get, 300 clients", measure: calls{300, 30, getting(keys)}.drive, targets: []target{atMost(cpuPerOp, 0.11), atLeast(perSecond, 4)}},
-		{Name: "production: put, 1 client", measure: calls{1, 1, putting(keys, valueBytes)}.drive, targets: []target{atMost(p99, 0.8)}},
+		{Name: "production: put, 1 client", measure: calls{1, 1, putting(keys, valueBytes)}.drive, targets: []target{atLeast(perSecond, 1.8), atMost(p99, 0.8)}},
 		{Name: "production: event, 1,000 watches", measure: events{100, 10, nil}.withEtcdClient},
 		{Name: "production: lease keepalive, 300 clients", measure: calls{300, 30, renewing}.drive},
 		{Name: "production: lock handoffs with NoEtcdKey, 10 contenders", measure: ownLocks(10)},
