@@ -3,11 +3,12 @@
 import {call, first, stream} from "./api.js";
 import {label, toArray} from "./bytes.js";
 import {compact} from "./compact.js";
-import {ask, download, say} from "./dialog.js";
+import {ask, download} from "./dialog.js";
 import {button, cell, el, render, svg, table} from "./dom.js";
 import {count, digits, duration, many, moment, since, size} from "./format.js";
 import {health, noticeMembers} from "./health.js";
 import {addMember, promote, removeMember, replaceMember} from "./members.js";
+import {say} from "./news.js";
 import {capital, findings, ownView, problemsOn, said, screenOf, whyUnknown} from "./problems.js";
 import {explain} from "./refusals.js";
 import {begin, listen} from "./state.js";

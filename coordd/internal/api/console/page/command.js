@@ -1,7 +1,7 @@
 // Commands for the user's terminal.
 
-import {say} from "./dialog.js";
 import {el} from "./dom.js";
+import {say} from "./news.js";
 
 // command shows a command line, with a button that copies it.
 export const command = (line) => el("div", {class: "command"}, el("pre", {}, line),

@@ -1,7 +1,8 @@
-// Questions to the user, and short news.
+// Questions to the user.
 
 import {button, el, render} from "./dom.js";
 import {recheck} from "./health.js";
+import {say, unsay} from "./news.js";
 import {write} from "./outcome.js";
 
 const typingMillis = 300; // after the last key, a field says what it has understood
@@ -137,18 +138,6 @@ async function tell(news, answer) {
   const told = news(answer).catch(() => unread).then((text) => say([text, ...remarksOf(answer)].join(" "), answer?.warnings?.length));
   await Promise.race([told, new Promise((resolve) => setTimeout(resolve, newsMillis))]);
 }
-
-let timer;
-
-// say shows short news at the edge of the screen. A warning stays.
-export function say(text, warns) {
-  render(document.getElementById("notice"), el("p", {}, text, warns ? [" ", button("Close", unsay)] : ""));
-  clearTimeout(timer);
-  if (!warns) timer = setTimeout(unsay, 6000 + 40 * text.length);
-}
-
-// unsay removes the news, which must not pass for that of the next change.
-export const unsay = () => render(document.getElementById("notice"));
 
 // download collects the parts of a file, and gives it to the user when it is complete.
 export async function download(name, parts) {

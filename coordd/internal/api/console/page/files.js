@@ -3,8 +3,9 @@
 //   {"revision": 7, "keys": [{"key": "app/port", "value": "80"}, {"key": "app/icon", "value_base64": "/w==", "lease": true}]}
 
 import {fromText, isUTF8, name, toText} from "./bytes.js";
-import {ask, download, say} from "./dialog.js";
+import {ask, download} from "./dialog.js";
 import {count, many} from "./format.js";
+import {say} from "./news.js";
 import {compareFile} from "./restore.js";
 import {range, scan, within} from "./store.js";
 import {wrongLine} from "./value.js";

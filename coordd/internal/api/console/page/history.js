@@ -1,10 +1,10 @@
 // The slider over revisions, and the difference between two of them.
 
 import {name} from "./bytes.js";
-import {say} from "./dialog.js";
 import {button, el} from "./dom.js";
 import {readCount} from "./fields.js";
 import {count, exactly} from "./format.js";
+import {say} from "./news.js";
 import {restore} from "./restore.js";
 import {go} from "./route.js";
 import {empty, load, redraw} from "./state.js";

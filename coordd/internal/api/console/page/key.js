@@ -1,11 +1,12 @@
 // One key: its value, its lease, and changing it.
 
 import {label, name} from "./bytes.js";
-import {ask, say, unsay} from "./dialog.js";
+import {ask} from "./dialog.js";
 import {button, el} from "./dom.js";
 import {guardDraft, mayLeave} from "./draft.js";
 import {count, duration, exactly, many} from "./format.js";
 import {oldestRevision} from "./history.js";
+import {say, unsay} from "./news.js";
 import {write} from "./outcome.js";
 import {restore} from "./restore.js";
 import {go} from "./route.js";

@@ -1,10 +1,11 @@
 // Deleting all keys that begin with a prefix. The user confirms a count, and no key is deleted that was not counted.
 
 import {name} from "./bytes.js";
-import {ask, say} from "./dialog.js";
+import {ask} from "./dialog.js";
 import {el} from "./dom.js";
 import {count, many} from "./format.js";
 // @ts-expect-error: the member generates this module
+import {say} from "./news.js";
 import {coordinationShapes} from "./reserved.js";
 import {get, range, removingAll, within} from "./store.js";
 

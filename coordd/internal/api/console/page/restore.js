@@ -2,9 +2,10 @@
 
 import {Refusal, call} from "./api.js";
 import {name} from "./bytes.js";
-import {ask, say} from "./dialog.js";
+import {ask} from "./dialog.js";
 import {el, render} from "./dom.js";
 import {count, many} from "./format.js";
+import {say} from "./news.js";
 import {get, mayChange} from "./store.js";
 import {valueDifference} from "./value.js";
 
