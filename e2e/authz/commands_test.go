@@ -90,6 +90,7 @@ var commands = []command{
 	{"app", "locksmithctl lock m1", outcome{}},
 	{"app", "locksmithctl plan", outcome{}},
 	{"app", "locksmithctl explain m1", outcome{}},
+	{"app", "locksmithctl updates", outcome{}},
 	{"app", "locksmithctl watch", outcome{runs: "m1"}},
 	{"app", "locksmithctl unlock m1 --reason test", outcome{}},
 	{"app", "locksmithctl pause --reason test", outcome{}},
