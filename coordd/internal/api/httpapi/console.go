@@ -52,6 +52,9 @@ func (h *healthHandler) consoleStatus(w http.ResponseWriter, r *http.Request) {
 	var answer struct {
 		Membership string          `json:"membership"`
 		Members    []consoleMember `json:"members,omitempty"`
+
+		// AuthDisabled tells the page that its login no longer counts. Any call without a user reveals as much.
+		AuthDisabled bool `json:"auth_disabled,omitempty"`
 	}
 	code := http.StatusOK
 	if err := h.readEverywhere(r.Context(), h.MaxLag); err != nil {
@@ -61,6 +64,8 @@ func (h *healthHandler) consoleStatus(w http.ResponseWriter, r *http.Request) {
 		code = http.StatusServiceUnavailable
 		answer.Members = h.consoleMembers(r.Context())
 	}
+	answer.AuthDisabled = code == http.StatusOK && !h.Store.Auth().Enabled()
+
 	digest := sha256.New()
 	for _, m := range h.Store.Members() {
 		fmt.Fprintln(digest, m.GetId(), m.GetName(), m.GetClientUrls())

@@ -44,8 +44,8 @@ var purposes = map[string]string{
 	"/locksmith/": "Shows and changes [reboots and rollouts](#reboots-and-rollouts).",
 
 	"GET /console/":          "Serves the [console](../guides/monitoring.md), unless `--enable-console` is false.",
-	"GET /console/status":    "Tells the console whether the member reaches a majority. Only the console uses it.",
-	"POST /console/sign-out": "Ends the token in the header `Authorization` on all members. Only the console uses it.",
+	"GET /console/status":    "Tells the console whether the member reaches a majority, and whether authentication is disabled. Only the console uses it.",
+	"POST /console/sign-out": "Ends the token in the header `Authorization` on all members. After status 503, repeat it at the same member. Only the console uses it.",
 	"POST /console/parse":    "Reads a time, a size or another value that was typed in the console. Only the console uses it.",
 	"/{$}":                   "Sends a browser to the console.",
 
