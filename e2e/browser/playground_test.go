@@ -161,6 +161,16 @@ func TestPlaygroundFencing(t *testing.T) {
 	p.await(`document.querySelector("#ledger tr.damage")`)
 	p.await(`/[1-9][0-9]* lost/.test(document.getElementById("ledger").innerText)`)
 	p.inspect("playground-damage")
+
+	// A new page shows the settings with which the scenes run.
+	eval[any](p, `document.getElementById("fences").click()`)
+	p.press("All want to reboot")
+	p.sees("machines are up")
+	p.do(chromedp.Navigate(p.member + "/?again"))
+	p.sees("machines are up")
+	if ticked := eval[string](p, `[...document.querySelectorAll("input:checked")].map(({id}) => id).join()`); ticked != "" {
+		t.Errorf("after a reload, these boxes are ticked again: %s", ticked)
+	}
 }
 
 // TestPlaygroundDoubleClick clicks twice on "Kill the leader". The second click must not kill the next leader.

@@ -31,6 +31,7 @@ export function drawLedger(ledger) {
   $('work').textContent = ledger ? 'Stop the workers' : 'Start the workers';
   $('work').dataset.do = ledger ? 'rest' : 'work';
   $('pause-worker').disabled = !ledger || ledger.workers.some((w) => w.state === 'paused');
+  if (ledger) $('tokens').checked = ledger.tokens;
   drawWorkers(ledger);
 }
 
@@ -46,9 +47,16 @@ const drawMachines = whenChanged((fleet) => {
         : fleet.outages ? html('strong', { class: 'bad' }, 'The service was down.') : 'The service runs.'));
 });
 
+/** Shows the setting of the latest reboots. Once they are over, the user may choose another one for the next. */
+const drawFences = whenChanged(({ fences, running }) => {
+  $('fences').checked = fences;
+  $('fences').disabled = running;
+});
+
 export function drawFleet(fleet) {
   drawVerdict($('fleet-verdict'), fleet?.verdict);
   for (const id of ['reboot', 'pause-machine']) $(id).disabled = Boolean(fleet?.running);
+  drawFences({ fences: fleet?.fences ?? true, running: fleet?.running ?? false });
   drawMachines(fleet);
 }
 
