@@ -5,6 +5,9 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+
+	"github.com/coordd/coordd/e2e/internal/harness"
+	"github.com/coordd/coordd/e2e/testenv"
 )
 
 const discardQuestion = "Discard what you have typed?"
@@ -113,6 +116,53 @@ func TestFieldsKeepText(t *testing.T) {
 		if got := eval[string](p, `document.querySelector("[name=" + $1 + "]").value`, field); got != "12" {
 			t.Errorf("%s: the field %s has %q, want what was typed", screen, field, got)
 		}
+	}
+}
+
+// TestDraftBelongsToItsUser ends a session while the editor has text. Its author gets it back, and another user does not.
+func TestDraftBelongsToItsUser(t *testing.T) {
+	c := start(t, 1, "--bcrypt-cost", "4")
+	store, ctx := connect(t, c), harness.Context(t)
+	put(t, store, "mode", "old")
+	_, err := store.UserAdd(ctx, "anna", "secret")
+	testenv.Must(t, err)
+	_, err = store.UserGrantRole(ctx, "anna", "root")
+	testenv.Must(t, err)
+	endSession := func() {
+		_, err := store.UserChangePassword(ctx, "anna", "secret")
+		testenv.Must(t, err)
+	}
+
+	p := openTab(t, c.Members[0].ClientURL, "#/keys/?key=mode")
+	p.signIn("anna", "secret")
+	p.press("Edit")
+	p.fill("value", "typed by anna")
+	endSession()
+	p.sees("Your session has ended.")
+	p.signInAgain()
+	p.sees("Discard what anna has typed?")
+	p.confirm("Keep it")
+	p.sees("Sign in as anna to continue")
+	p.signIn("anna", "secret")
+	p.await(`!document.querySelector("dialog") && document.querySelector("textarea").value === "typed by anna"`)
+
+	// A save that waits for the sign-in is not made in the name of the next user.
+	p.press("Review the change")
+	eval[any](p, `{
+		const send = fetch;
+		const released = new Promise((release) => window.release = release);
+		window.fetch = (url, options) => url.pathname?.endsWith("/txn") ? released.then(() => send(url, options)) : send(url, options);
+	}`)
+	p.press("Save")
+	endSession()
+	eval[any](p, `release()`)
+	p.sees("Your session has ended.")
+	p.signInAgain()
+	p.confirm("Discard")
+	p.sees("This was not done, because another user has signed in.")
+	p.await(`!document.body.innerText.includes("typed by anna")`)
+	if got := contents(t, store, "mode")["mode"]; got != "old" {
+		t.Errorf("the discarded text was saved: %q", got)
 	}
 }
 

@@ -50,6 +50,13 @@ func TestUsers(t *testing.T) {
 	p.press("Save")
 	p.sees("Nothing was written: this needs permission to read and write the key.")
 
+	other := openTab(t, c.Members[0].ClientURL, "#/keys/a/?key=a/mine")
+	other.sees("This cluster has users.")
+	other.signIn("anna", "secret of anna")
+	other.press("Delete…")
+	other.press("Delete")
+	other.sees("it needs a role that may read and write these keys.")
+
 	p.chooseFile([]byte(`{"keys": [{"key": "c", "value": ""}, {"key": "d", "value": ""}]}`))
 	p.sees("it needs permission to read and write d.")
 	p.confirm("Cancel")
@@ -60,8 +67,6 @@ func TestUsers(t *testing.T) {
 	if left := eval[int](p, `localStorage.length + document.cookie.length`); left != 0 {
 		t.Error("the page stores data outside its tab")
 	}
-	other := openTab(t, c.Members[0].ClientURL, "#/keys/a/")
-	other.sees("This cluster has users.")
 
 	p.press("Sign out")
 	p.confirm("Discard") // the value that anna could not save
@@ -121,6 +126,7 @@ func TestManageUsers(t *testing.T) {
 	p.confirm("Enable")
 	p.signIn("root", "secret")
 	p.sees("Every call needs a user.")
+	p.await(`/^root\s*Sign out/.test(document.getElementById("account").innerText)`)
 	mayWrite("secret", "/app/a", true)
 	mayWrite("secret", "/apps", false)
 
@@ -139,9 +145,16 @@ func TestManageUsers(t *testing.T) {
 		p.confirm("Delete")
 		p.await(`!document.querySelector("main").innerText.includes($1)`, name)
 	}
+
+	colleague := openTab(t, c.Members[0].ClientURL, "#/keys/")
+	colleague.signIn("root", "secret")
+	colleague.sees("Sign out")
 	p.press("Disable authentication…")
 	p.confirm("Disable")
 	p.sees("Authentication is disabled")
+	for _, tab := range []*page{p, colleague} {
+		tab.await(`!/root|Sign out/.test(document.getElementById("account").innerText)`)
+	}
 	put(t, connect(t, c), "without", "a user")
 }
 

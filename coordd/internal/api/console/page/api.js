@@ -20,6 +20,7 @@ export class Refusal extends Error {
 }
 
 export const user = () => session?.name;
+export const isOtherUser = (name) => Boolean(session) && session.name !== name;
 export const isSigningIn = () => Boolean(signingIn);
 
 // onSignIn sets what asks for a user. It returns once authenticate has succeeded.
@@ -39,15 +40,16 @@ export function forgetLogin() {
   sessionStorage.removeItem(storageKey);
 }
 
-// signOut makes the tab forget its token at once, and returns when the members have ended it too.
-export async function signOut() {
-  const sent = send("console/sign-out", {}, AbortSignal.timeout(silenceMillis));
+// signOut makes the tab forget its login at once. It returns a function that asks the members to end the token. That function
+// fails unless the cluster has committed the end, and can then be called again.
+export function signOut() {
+  const ended = session;
   forgetLogin();
 
-  const response = await sent;
-  if (response.ok) return;
-  const refusal = await refusalOf(response);
-  if (!needsUser(refusal)) throw refusal; // otherwise the token had ended before
+  return async () => {
+    const response = await send("console/sign-out", {}, AbortSignal.timeout(silenceMillis), ended);
+    if (!response.ok) throw await refusalOf(response);
+  };
 }
 
 // call returns the answer to one request.
@@ -80,10 +82,13 @@ export async function first(path) {
 }
 
 // probe returns the member's status, which needs no user. Its state is "ready", "alone" without a majority, or "silent".
+// If authentication has been disabled, the tab forgets its login.
 export async function probe() {
+  const asked = session;
   try {
     const response = await fetch(new URL("console/status", member), {cache: "no-store", signal: AbortSignal.timeout(probeMillis)});
     const status = await response.json().catch(() => ({}));
+    if (status.auth_disabled && session === asked) forgetLogin();
     return {...status, state: response.status === 503 ? "alone" : response.status > 501 ? "silent" : "ready"};
   } catch {
     return {state: "silent"};
@@ -128,13 +133,15 @@ async function post(path, request, signal) {
     if (refusal.message === "permission denied") refusal.message += `; it needs ${neededFor(path)}`;
     if (!needsUser(refusal)) throw refusal;
     await signedIn(asked);
+    if (asked && isOtherUser(asked.name)) throw new Refusal(10, "This was not done, because another user has signed in.");
   }
 }
 
-// neededFor names the role, or the flag of coordctl credentials grant, that permits a call.
+// neededFor says what permits a call, in the words of the screen Users.
 function neededFor(path) {
-  if (/\/(holds|places|lease)\//.test(path)) return "credentials with --lock-prefix or --prefix for all that the holder has";
-  return /kv\/(range|txn)|watch|history|recovery|getusage/.test(path) ? "credentials with --prefix for these keys" : "the role root";
+  if (/\/(holds|places|lease)\//.test(path)) return "a role that may read and write all keys of the holder";
+  if (/kv\/txn|recovery/.test(path)) return "a role that may read and write these keys";
+  return /kv\/range|watch|history|getusage/.test(path) ? "a role that may read these keys" : "the role root";
 }
 
 // signedIn waits for a user after a call was refused with this session.
@@ -148,10 +155,10 @@ async function signedIn(refused) {
   await signingIn;
 }
 
-function send(path, request, signal) {
+function send(path, request, signal, login = session) {
   const headers = {"Content-Type": "application/json"};
   const body = [request].flat().map((part) => JSON.stringify(part)).join("\n"); // a stream may take several
-  if (session) headers.Authorization = session.token;
+  if (login) headers.Authorization = login.token;
   return fetch(new URL(path, member), {method: "POST", body, headers, signal}).catch(lost);
 }
 

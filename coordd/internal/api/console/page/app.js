@@ -1,11 +1,12 @@
 // The frame around the screens: navigation, shortcuts and login.
 
-import {authenticate, forgetLogin, onSignIn, signOut, user} from "./api.js";
-import {label, typedLabel} from "./bytes.js";
-import {ask} from "./dialog.js";
+import {isOtherUser, onSignIn, user} from "./api.js";
+import {label} from "./bytes.js";
+import {ask, closeQuestions} from "./dialog.js";
 import {button, el, render} from "./dom.js";
 import {followAddress, mayLeave} from "./draft.js";
 import {followHealth} from "./health.js";
+import {askForUser, leave} from "./login.js";
 import {badge, overallBadge, problemsOn} from "./problems.js";
 import {current, go, link} from "./route.js";
 import {checkMember, forget, onJudged} from "./state.js";
@@ -53,52 +54,37 @@ function navigation() {
 
 function frame() {
   navigation();
-  render(document.getElementById("account"), user() && [el("span", {}, label(user())), button("Sign out", async () => await mayLeave() && leave(), "quiet")],
+  render(document.getElementById("account"), user() && [el("span", {}, label(user())), button("Sign out", changeUser, "quiet")],
     button("Shortcuts", listShortcuts, "quiet wide"));
 }
 
 // showAnew loads everything again, for another user.
 function showAnew() {
+  closeQuestions();
   shown = "";
   followHealth();
   show();
 }
 
-// signOutProblem is a part of the question for a user, which follows a sign-out and covers all other news.
-const signOutProblem = el("div", {role: "alert"});
-
-function leave() {
-  signOut().catch(({message}) => render(signOutProblem, el("p", {class: "summary bad"},
-    `This tab has forgotten your login, but members may accept its token until that expires (${message.replace(/\.$/, "")}). `,
-    "If somebody may have copied it, change your password.")));
+async function changeUser() {
+  if (!await mayLeave()) return;
+  leave();
   showAnew();
 }
 
 onSignIn(async () => {
   const before = user();
-  forgetLogin();
-  frame();
-  const run = ({name, password}) => authenticate(typedLabel(name), password).catch((error) => {
-    if (/not enabled/.test(error.message)) return; // the cluster needs no users any more
-    if (error.code !== 4 && error.code !== 14) throw error;
-    checkMember();
-    throw new Error(`Signing in needs a majority of the members, so try again when they answer (${error.message.replace(/\.$/, "")}).`);
-  });
-  setTimeout(checkMember);
-  await ask({
-    title: "Sign in", action: "Sign in", open: false, run,
-    text: [before ? "Your session has ended. Sign in again to continue where you were." : "This cluster has users. You see and change what your user may.",
-      signOutProblem, el("div", {id: "outage", role: "status"})],
-    fields: {
-      name: {label: "User", value: before && label(before), required: true, autocomplete: "username"},
-      password: {label: "Password", type: "password", autocomplete: "current-password", autofocus: Boolean(before)},
-    },
-  });
-  render(signOutProblem);
-  if (before && before !== user()) return showAnew();
+  await askForUser(before);
+  if (before && isOtherUser(before)) return showAnew();
   followHealth();
   frame();
 });
+
+// skipToContent moves the focus without following the link, because the address names the screen.
+function skipToContent(event) {
+  event.preventDefault();
+  main.focus();
+}
 
 // useShortcuts handles the keys from now on. Each screen has a letter that leads to it.
 function useShortcuts() {
@@ -140,7 +126,8 @@ function listShortcuts() {
     el("tr", {}, el("td", {}, el("kbd", {}, keys)), el("td", {}, meaning)))))});
 }
 
-onJudged(navigation);
+document.querySelector(".skip").addEventListener("click", skipToContent);
+onJudged(frame);
 followHealth();
 explainTerms();
 useShortcuts();

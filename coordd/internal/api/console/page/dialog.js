@@ -8,8 +8,27 @@ import {write} from "./outcome.js";
 const typingMillis = 300; // after the last key, a field says what it has understood
 const newsMillis = 3000; // a question waits so long for the state after its change
 
+const questions = new Set(); // on the screen: {title, box, hasDraft}
+
+// hasTypedAnswer reports whether closeQuestions would discard typed text.
+export const hasTypedAnswer = () => [...questions].some(({hasDraft}) => hasDraft());
+
+export function closeQuestions() {
+  for (const {box} of questions) box.close();
+}
+
+// ignoreSecondClick keeps the double click that has opened a question from answering it too.
+function ignoreSecondClick(event) {
+  if (event.detail < 2 || !event.target.closest("button")) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
 // ask shows a question. It returns true once run has succeeded, and false if the user gives up. If run fails, the question
 // stays and shows why. Without an action, there is only something to read. back names the button that gives up.
+//
+// If the same question is open already, ask returns false. That happens after a double click on a button that reads the
+// store before it asks.
 //
 // The fields are inputs by name: {label, type, value, required, read}, or {label, options}. For read, see fields.js.
 // run gets their values, and these tools:
@@ -18,6 +37,8 @@ const newsMillis = 3000; // a question waits so long for the state after its cha
 //   progress  shows a text
 //   change    makes a change: {send, check, news}. See write in outcome.js, and tell
 export function ask({title, text = /** @type {unknown} */ ([]), fields = {}, action, back = action ? "Cancel" : "Close", danger, run, open = true}) {
+  if ([...questions].some((other) => other.title === title && other.box.open)) return Promise.resolve(false);
+
   const inputs = Object.entries(fields).map(([name, field]) => input(name, field));
   const progress = el("p", {role: "status"});
   const problem = el("p", {class: "problem", role: "alert"});
@@ -48,6 +69,9 @@ export function ask({title, text = /** @type {unknown} */ ([]), fields = {}, act
   const hasDraft = () => open && inputs.some(({isEdited}) => isEdited());
   guardUnload(hasDraft, ended.signal);
   guardEscape(box, open, hasDraft, ended.signal);
+  const question = {title, box, hasDraft};
+  questions.add(question);
+  box.addEventListener("click", ignoreSecondClick, {capture: true});
   document.body.append(box);
   box.showModal();
   const focused = document.activeElement;
@@ -71,6 +95,7 @@ export function ask({title, text = /** @type {unknown} */ ([]), fields = {}, act
       }
     };
     box.onclose = () => {
+      questions.delete(question);
       box.remove();
       ended.abort();
       resolve(done);

@@ -18,8 +18,10 @@ export function guardDraft(describe, signal) {
   guardUnload(describe, signal);
 }
 
+export const hasDraft = () => describeDraft() !== "";
+
 /** Returns true if there is no draft, or the user gives it up. */
-export const mayLeave = async () => !describeDraft() || confirmDiscard(describeDraft());
+export const mayLeave = async () => !hasDraft() || confirmDiscard(describeDraft());
 
 /**
  * Calls show for each new address, unless the user keeps a draft. Links, shortcuts, searches and the browser's Back all
@@ -33,7 +35,7 @@ export function followAddress(show) {
   addEventListener("hashchange", async () => {
     if (isAsking || location.hash === shown) return;
 
-    if (describeDraft()) {
+    if (hasDraft()) {
       isAsking = true;
       const agreed = await mayLeave();
       isAsking = false;

@@ -1,6 +1,6 @@
 // The screen Users: who may sign in, and what each role permits.
 
-import {call, signOut, user} from "./api.js";
+import {call, forgetLogin, user} from "./api.js";
 import {after, label, name, typedLabel} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
@@ -203,8 +203,7 @@ const turnOff = () => ask({
   text: "Everybody who reaches a member can then read, change and delete everything. A cluster with a secret instead refuses all but its holders. Users and roles stay stored.",
   run: async (_, tools) => {
     await tools.change({send: () => auth("disable"), check: not(areOn), news: "Authentication is disabled."});
-    signOut();
+    forgetLogin();
     all.reload();
-    dispatchEvent(new Event("hashchange")); // the frame shows the user
   },
 });
