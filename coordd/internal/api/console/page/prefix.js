@@ -4,8 +4,8 @@ import {name} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {el} from "./dom.js";
 import {count, many} from "./format.js";
-// @ts-expect-error: the member generates this module
 import {say} from "./news.js";
+// @ts-expect-error: the member generates this module
 import {coordinationShapes} from "./reserved.js";
 import {get, range, removingAll, within} from "./store.js";
 
