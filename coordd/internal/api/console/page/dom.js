@@ -53,13 +53,23 @@ export function fade(element) {
   for (const judged of element.querySelectorAll(":is(.good, .warn, .bad):not(.events *)")) judged.classList.remove("good", "warn", "bad");
 }
 
+const keyOf = (node) => node?.dataset?.key;
+const keysOf = (nodes) => new Set([...nodes].map(keyOf).filter((key) => key !== undefined));
+
+// updateChildren pairs children by position, but an element with a data-key stays when others with one come or go before it.
 function updateChildren(old, next) {
   const wanted = [...next.childNodes];
-  while (old.childNodes.length > wanted.length) old.lastChild.remove();
+  const [oldKeys, wantedKeys] = [keysOf(old.childNodes), keysOf(wanted)];
+  const hasGone = (node) => oldKeys.has(keyOf(node)) && !wantedKeys.has(keyOf(node));
+  const hasCome = (node) => wantedKeys.has(keyOf(node)) && !oldKeys.has(keyOf(node));
   wanted.forEach((node, i) => {
-    if (i < old.childNodes.length) update(old.childNodes[i], node);
-    else old.append(node);
+    while (oldKeys.has(keyOf(node)) && hasGone(old.childNodes[i])) old.childNodes[i].remove();
+    const there = old.childNodes[i];
+    if (!there) old.append(node);
+    else if (hasCome(node) && wantedKeys.has(keyOf(there))) there.before(node);
+    else update(there, node);
   });
+  while (old.childNodes.length > wanted.length) old.lastChild.remove();
 }
 
 function update(old, next) {
