@@ -100,8 +100,8 @@ func testLocks(t *testing.T, member string, client *clientv3.Client) {
 
 	request(ctx, t, member, "/coord.v1/barriers/hold", `{"name": "migration"}`).Body.Close()
 	p.press("Open…")
-	p.fill("reason", "done")
-	p.press("Take it away")
+	p.seesInDialog("Open the barrier migration?", "All programs that wait at it continue.")
+	p.confirm("Open")
 	p.await(`!document.querySelector("main").innerText.includes("migration")`)
 
 	session, err := recipes.NewSession(ctx, client, &recipes.SessionOptions{TTLSeconds: 600})
@@ -149,6 +149,9 @@ func testShards(t *testing.T, member string, client *clientv3.Client) {
 
 	testenv.Must(t, parked.Unlock(ctx))
 	p.sees("4 of 4 owned")
+	p.fill("name", "3") // the summary does not match, so it cannot stand for the shard
+	p.sees("mäil/3")
+	p.fill("name", "")
 	p.press("Show the locks")
 	p.sees("mäil/0")
 	p.sees("mäil/workers")
@@ -165,4 +168,108 @@ func TestLockSearchIgnoresCase(t *testing.T) {
 	p.sees("report")
 	p.fill("name", "nightly-BACK")
 	p.await(`[...document.querySelectorAll(".card h2")].map((e) => e.innerText).join() === "Nightly-Backup"`)
+}
+
+// seesInDialog waits until the open question contains all texts.
+func (p *page) seesInDialog(texts ...string) {
+	p.Helper()
+	p.await(`$1.every((text) => document.querySelector("dialog")?.innerText.includes(text))`, texts)
+}
+
+// sessionOf returns a session with an identity, which ends with the test.
+func sessionOf(t *testing.T, client *clientv3.Client, identity string) *recipes.Session {
+	t.Helper()
+	session, err := recipes.NewSession(harness.WithTimeout(t, 4*harness.Timeout), client, &recipes.SessionOptions{Identity: identity, TTLSeconds: 600})
+	testenv.Must(t, err)
+	t.Cleanup(func() { session.Close() })
+	return session
+}
+
+func TestLockFilters(t *testing.T) {
+	c, ctx := start(t, 1), harness.Context(t)
+	session := sessionOf(t, connect(t, c), "ada")
+	_, err := recipes.NewSemaphore(session, "db-pool", &recipes.SemaphoreOptions{Limit: 2}).Acquire(ctx, 1)
+	testenv.Must(t, err)
+	_, err = recipes.NewMutex(session, "db-backup", nil).Lock(ctx)
+	testenv.Must(t, err)
+
+	// A click on a kind keeps the search, and the focus.
+	const cards = `[...document.querySelectorAll(".card h2")].map((e) => e.innerText).join()`
+	p := open(t, c.Members[0].ClientURL, "#/locks/")
+	p.await(cards + ` === "db-backup,db-pool"`)
+	p.fill("name", "db-")
+	eval[any](p, `{
+		const kind = [...document.querySelectorAll(".choice a")].find((e) => e.innerText === "Locks");
+		kind.focus();
+		kind.click();
+	}`)
+	p.await(cards + ` === "db-backup"`)
+	if got := eval[string](p, `document.querySelector("[name=name]").value + " " + document.activeElement.innerText`); got != "db- Locks" {
+		t.Errorf("the search and the focus are %q, want db- and Locks", got)
+	}
+
+	// A button keeps the focus while a lock comes and goes above it.
+	eval[any](p, `document.querySelector(".card .danger").focus()`)
+	above, err := recipes.NewMutex(session, "db-archive", nil).Lock(ctx)
+	testenv.Must(t, err)
+	p.await(cards + ` === "db-archive,db-backup"`)
+	testenv.Must(t, above.Unlock(ctx))
+	p.await(cards + ` === "db-backup"`)
+	if got := p.text(":focus"); got != "Break…" {
+		t.Errorf("the focus is on %q, want Break…", got)
+	}
+
+	// The filter stays visible after the last of its kind has gone.
+	p.press("Break…")
+	p.fill("reason", "it hangs")
+	p.confirm("Take it away")
+	p.sees("No locks that match the search are in use. Choose All to see the other kinds.")
+	if got := p.text(".choice [aria-current]"); got != "Locks" {
+		t.Errorf("the chosen kind is %q, want Locks", got)
+	}
+	p.press("All")
+	p.await(cards + ` === "db-pool"`)
+}
+
+func TestBreakSaysWhatRemains(t *testing.T) {
+	c, ctx := start(t, 1), harness.WithTimeout(t, 4*harness.Timeout)
+	client := connect(t, c)
+	var waiters sync.WaitGroup
+	t.Cleanup(waiters.Wait) // they wait until their session is closed
+	ada, bob, eve := sessionOf(t, client, "ada"), sessionOf(t, client, "bob"), sessionOf(t, client, "eve")
+	must := func(_ any, err error) {
+		t.Helper()
+		testenv.Must(t, err)
+	}
+
+	pool := &recipes.SemaphoreOptions{Limit: 3}
+	for _, holder := range []*recipes.Session{ada, bob} {
+		must(recipes.NewRWMutex(holder, "shared", nil).RLock(ctx))
+		must(recipes.NewSemaphore(holder, "pool", pool).Acquire(ctx, 1))
+		must(recipes.NewQueue(holder, "mail", nil).Put(ctx, []byte("letter")))
+		must(recipes.NewQueue(holder, "mail", nil).Claim(ctx))
+	}
+	must(recipes.NewMutex(ada, "single", &recipes.MutexOptions{Reason: "full backup"}).Lock(ctx))
+	must(recipes.NewElection(ada, "primary", nil).Campaign(ctx, "10.0.0.1"))
+	waiters.Go(func() { _, _ = recipes.NewRWMutex(eve, "shared", nil).Lock(ctx) })
+	waiters.Go(func() { _, _ = recipes.NewSemaphore(eve, "pool", pool).Acquire(ctx, 3) })
+	waiters.Go(func() { _, _ = recipes.NewMutex(eve, "single", nil).Lock(ctx) })
+	waiters.Go(func() { _, _ = recipes.NewElection(eve, "primary", nil).Campaign(ctx, "10.0.0.2") })
+
+	p := open(t, c.Members[0].ClientURL, "#/locks/")
+	p.await(`document.querySelectorAll(".waits").length === 4`)
+	for name, texts := range map[string][]string{
+		"single":  {"full backup", "The next in the queue is eve"},
+		"shared":  {"Another holder remains: bob", "this does not free it for eve"},
+		"pool":    {"Another holder remains: bob", "This frees 1 place.", "waits until enough places are free"},
+		"primary": {"The next candidate is eve"},
+		"mail":    {"Another holder remains: bob", "is delivered again"},
+	} {
+		eval[any](p, `[...document.querySelectorAll(".holds")]
+			.find((row) => row.closest(".card").querySelector("h2").innerText === $1 && row.querySelector("strong").innerText === "ada")
+			.querySelector(".danger").click()`, name)
+		p.seesInDialog("Take "+name+" away from ada", "that command is killed")
+		p.seesInDialog(texts...)
+		p.confirm("Cancel")
+	}
 }

@@ -23,8 +23,8 @@ const operationsShown = 100;
  * @param {HTMLElement[]} heading
  * @param {Listing} round
  */
-export function roundCard(id, heading, {limit, places = []}) {
-  const summary = limit === undefined ? `open, ${places.length} still in the round` : `${places.length} of ${limit} entered`;
+export function roundCard(id, heading, {limit, places = [], place_count: all = "0"}) {
+  const summary = limit === undefined ? `open, ${count(all)} still in the round` : `${count(all)} of ${count(limit)} entered`;
   return el("section", {class: "card", "data-key": id},
     el("div", {class: "title"}, heading, el("span", {class: "note"}, summary)),
     el("ol", {class: "places"}, places.map(partyRow)));

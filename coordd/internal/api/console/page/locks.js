@@ -1,17 +1,17 @@
 // The screen Locks: who holds what, and who waits for it.
 
-import {call, stream, user} from "./api.js";
-import {ask} from "./dialog.js";
+import {user} from "./api.js";
 import {isOpenLatch, latchCard, roundCard} from "./barriers.js";
 import {button, el, render} from "./dom.js";
 import {count, duration, many, moment, since} from "./format.js";
+import {askToRelease, isWaiting, openBarrier, takeAway} from "./holders.js";
 import {findings, problemsOn} from "./problems.js";
 import {go, link} from "./route.js";
 import {fromText, label, name as keyName, typed, typedLabel} from "./bytes.js";
 import {viewerRole} from "./reserved.js";
 import {shareCard, summarizedIn} from "./shares.js";
 import {begin, empty, grant, hint, listen, load, refused} from "./state.js";
-import {events, get, range, timeOf, within} from "./store.js";
+import {events, range, timeOf, within} from "./store.js";
 import {term} from "./terms.js";
 
 export const title = "Locks";
@@ -29,8 +29,12 @@ const kinds = {
 const shownAtFirst = 100;
 const waitersAtFirst = 5;
 
+let present = new Set(); // the kinds of the last list: their buttons stay, and keep the focus, while a click loads the next
+
 export function show(main, {place, options}) {
   const signal = begin(draw);
+  if (main.childElementCount === 0) present = new Set(); // the last screen was another one, or that of another user
+  const chosen = Object.hasOwn(kinds, options.kind) ? options.kind : "";
   let wanted = keyName(place, Infinity);
   const listings = new Map(); // by path
   const open = new Set(); // those whose waiters are all shown
@@ -49,7 +53,10 @@ export function show(main, {place, options}) {
       else listings.delete(listing.path);
     }
     loaded ||= !more;
-    if (!more) draw();
+    if (!more) {
+      present = new Set([...listings.values()].map(({kind}) => kind));
+      draw();
+    }
     return ++answers;
   }
 
@@ -57,11 +64,11 @@ export function show(main, {place, options}) {
   const showsShards = () => wanted.includes("/");
 
   function matching() {
-    const isSummarized = summarizedIn([...listings.values()]);
     const part = typedLabel(wanted).toLowerCase();
-    return [...listings.entries()].filter(([, {kind, name}]) => name.toLowerCase().includes(part) && (!options.kind || kind === options.kind))
-      .filter(([, listing]) => wanted || options.kind || !isOpenLatch(listing)) // they remain until somebody deletes them
-      .filter(([, listing]) => showsShards() || !isSummarized(listing))
+    const found = [...listings.entries()].filter(([, {kind, name}]) => name.toLowerCase().includes(part) && (!chosen || kind === chosen))
+      .filter(([, listing]) => wanted || chosen || !isOpenLatch(listing)); // they remain until somebody deletes them
+    const isSummarized = summarizedIn(found.map(([, listing]) => listing));
+    return found.filter(([, listing]) => showsShards() || !isSummarized(listing))
       .sort(([, a], [, b]) => a.name < b.name ? -1 : 1);
   }
 
@@ -87,10 +94,10 @@ export function show(main, {place, options}) {
   }
 
   function cards(found) {
-    if (found.length === 0) return nothing(wanted || options.kind ? listings.size : 0, partial);
+    if (found.length === 0) return nothing(chosen, wanted, partial);
     const summaries = found.filter(([, {share}]) => share).slice(0, most).map(([id, {name, share}]) => shareCard(id, name, share));
     const locks = found.slice(0, most).filter(([, {share, places}]) => showsShards() || !share || places.some(isWaiting));
-    return [summaries, locks.map(([id, listing]) => card(id, listing, times.value, open, draw)),
+    return [summaries, locks.map(([id, listing]) => card(id, listing, {times: times.value, open, partial, redraw: draw})),
       partial && el("p", {class: "note"}, `There may be others: ${user()} may not read all keys.`),
       found.length > most && button(`Show more of ${count(found.length)}`, () => {
         most += shownAtFirst;
@@ -109,28 +116,31 @@ export function show(main, {place, options}) {
   }
 
   function choice() {
-    const there = new Set([...listings.values()].map(({kind}) => kind));
-    return there.size > 1 && el("div", {class: "choice", role: "group", "aria-label": "Kind"}, ["", ...there].map((kind) =>
-      el("a", {href: link("locks", place, {kind}), "aria-current": kind === (options.kind ?? "") && "true"}, kind ? kinds[kind][2] ?? `${kinds[kind][0]}s` : "All")));
+    const offered = Object.keys(kinds).filter((kind) => kind === chosen || present.has(kind));
+    return offered.length > 0 && el("div", {class: "choice", role: "group", "aria-label": "Kind"}, ["", ...offered].map((kind) =>
+      el("a", {href: link("locks", typed(wanted), {kind}), "data-key": kind, "aria-current": kind === chosen && "true"}, kind ? plural(kind) : "All")));
   }
 
   const observed = listen({path: "coord.v1/places/observe", request: {rounds_and_latches: true}, receive, speaks: true});
   draw();
 }
 
-const isWaiting = ({state}) => state === "PLACE_STATE_WAITING";
+const plural = (kind) => kinds[kind][2] ?? `${kinds[kind][0]}s`;
 const idOf = (place) => `${place.key} ${place.create_revision}`;
 
-function nothing(others, partial) {
+// nothing says that the list is empty. It speaks only of what the filters let through.
+function nothing(kind, wanted, partial) {
+  const sought = `${kind ? plural(kind).toLowerCase() : "names"}${wanted ? " that match the search" : ""}`;
+  const isFiltered = kind || wanted;
   if (partial) {
-    return refused(hint(`Nobody holds anything here that ${user()} may see. An administrator lets a user see all holders with:`,
-      grant(viewerRole)), "all keys");
+    const finding = isFiltered ? `No ${sought} are in use, as far as ${user()} may see.` : `Nobody holds anything here that ${user()} may see.`;
+    return refused(hint(`${finding} An administrator lets a user see all holders with:`, grant(viewerRole)), "all keys");
   }
-  if (others > 0) return empty("Nobody holds or waits for anything of this name.");
+  if (isFiltered) return empty(`No ${sought} are in use.${kind ? " Choose All to see the other kinds." : ""}`);
   return empty("Nobody holds anything. Run a job under a lock, and it appears here:", "coordctl lock nightly -- sleep 60");
 }
 
-function card(id, listing, times, open, redraw) {
+function card(id, listing, {times, open, partial, redraw}) {
   const {kind, name, limit, places = [], place_count: all = 0} = listing;
   const [kindName, meaning] = kinds[kind] ?? [kind, ""];
   const heading = [el("h2", {}, el("bdi", {}, label(name))), el("span", {class: "tag", title: meaning}, kindName)];
@@ -140,13 +150,16 @@ function card(id, listing, times, open, redraw) {
   const holding = places.filter(({state}) => state !== "PLACE_STATE_WAITING");
   const waiting = places.filter(isWaiting);
   const shown = open.has(id) ? waiting : waiting.slice(0, waitersAtFirst);
+  const unlisted = Number(all) - places.length; // the member sends only the first ones, holders before waiters
+  const queue = waiting.length > 0 ? `${count(waiting.length + unlisted)} waiting` : unlisted === 0 && "nobody waits";
   return el("section", {class: "card", "data-key": id},
     el("div", {class: "title"}, heading,
       limit !== undefined && el("span", {class: "note"}, `${many(limit, "place")} at a time`),
-      kind !== "KIND_BARRIER" && el("span", {class: "note"}, Number(all) > holding.length ? `${count(all - holding.length)} waiting` : "nobody waits")),
-    el("ol", {class: "places"}, holding.map((place) => row(place, kind, name, times.get(idOf(place)))),
-      shown.map((place, i) => row(place, kind, name, {}, i + 1))),
-    waiting.length > shown.length && button(`Show all ${count(waiting.length)} who wait`, () => {
+      kind !== "KIND_BARRIER" && el("span", {class: "note"}, queue)),
+    el("ol", {class: "places"}, holding.map((place) => row(place, kind, times.get(idOf(place)), null, actions(place, listing, partial))),
+      shown.map((place, i) => row(place, kind, {}, i + 1))),
+    unlisted > 0 && waiting.length === shown.length && el("p", {class: "note"}, `${count(unlisted)} more are not listed.`),
+    waiting.length > shown.length && button(`Show ${unlisted > 0 ? "the first" : "all"} ${count(waiting.length)} who wait`, () => {
       open.add(id);
       redraw();
     }, "quiet"));
@@ -158,7 +171,7 @@ function howLong(began, {came, got} = {}, waits) {
   return el("span", {class: "note", title: `Since ${moment(got)}`}, ` holds for ${since(got)}`, got - came >= 500 && `, after waiting ${duration((got - came) / 1000)}`);
 }
 
-function row(place, kind, name, times, turn) {
+function row(place, kind, times, turn, buttons) {
   const {identity, host, reason, value, token, state, shared, weight, since: began, release_asked: asked, blocked_by: blocker} = place;
   const delayed = state === "PLACE_STATE_DELAYED";
   const unknown = state === "PLACE_STATE_UNKNOWN";
@@ -176,40 +189,16 @@ function row(place, kind, name, times, turn) {
       turn && blocker && el("div", {class: "note"}, "Blocked by the key ", el("bdi", {}, keyName(atob(blocker))), ". If that is no lock, move it."),
       asked && el("div", {class: "note"}, "Asked to release by ", el("bdi", {}, asked.identity || asked.host || "somebody"), asked.reason && [": ", el("bdi", {}, asked.reason)]),
       token && el("div", {class: "note token"}, term("token"), " ", el("code", {title: token}, token))),
-    !turn && el("div", {class: "actions"},
-      token && button("Ask to release…", () => askToRelease(token, name), "quiet"),
-      Number(place.create_revision) > 0 && button(kind === "KIND_BARRIER" ? "Open…" : "Break…", () => takeAway(place, name), "quiet danger")));
+    buttons && el("div", {class: "actions"}, buttons));
 }
 
-// placeOf reads the place of a holder from the store. It returns undefined if the holder has gone.
-async function placeOf(token) {
-  for await (const {listings = [], more} of stream("coord.v1/places/observe", {})) {
-    const found = listings.flatMap(({places = []}) => places).find((place) => place.token === token);
-    if (found || !more) return found;
-  }
+function actions(holder, listing, partial) {
+  if (listing.kind === "KIND_BARRIER") return button("Open…", () => openBarrier(holder, listing), "quiet danger");
+  return [
+    holder.token && button("Ask to release…", () => askToRelease(holder, listing), "quiet"),
+    Number(holder.create_revision) > 0 && button("Break…", () => takeAway(holder, listing, partial), "quiet danger"),
+  ];
 }
-
-const askToRelease = (token, name) => ask({
-  title: `Ask the holder of ${label(name)} to release?`, action: "Ask", text: "The holder learns your reason and decides. Nothing is taken away.",
-  fields: {reason: {label: "Reason", maxlength: 300}},
-  run: ({reason}, {change}) => change({
-    send: () => call("coord.v1/holds/asktorelease", {token, name, reason, identity: user()}),
-    check: () => placeOf(token).then((place) => !place || place.release_asked && (place.release_asked.reason ?? "") === reason),
-    news: "The holder has been asked.",
-  }),
-});
-
-const takeAway = ({key, create_revision: revision}, name) => ask({
-  title: `Take ${label(name)} away?`, action: "Take it away", danger: true,
-  text: "The next in the queue gets it at once. The old holder may still work: only databases that check fencing tokens refuse its writes. " +
-    "Make sure first that it has stopped.",
-  fields: {reason: {label: "Reason", required: true, maxlength: 300}},
-  run: ({reason}, {change}) => change({
-    send: () => call("coord.v1/places/break", {key, create_revision: revision, reason, identity: user()}),
-    check: async () => (await get(atob(key)))?.created !== Number(revision),
-    news: "It has been taken away.",
-  }),
-});
 
 // timesOf returns when a holder came and when its turn came, in milliseconds. got is 0 if the history does not tell.
 // Nothing is written when a lock passes to the next in its queue, so its turn is a deletion of other keys.
