@@ -328,6 +328,17 @@ func testSearch(t *testing.T, member string, store *clientv3.Client) {
 	p.press("value")
 	p.sees("written 1 time")
 	p.sees("Found 3.")
+
+	// Hits follow the store: one is deleted here, one is overwritten by another client, and one still matches.
+	p.press("binary")
+	p.await(`document.querySelector(".panel h2")?.innerText === "search/binary"`)
+	p.press("Delete…")
+	p.confirm("Delete")
+	p.sees("Found 2. Later writes may have added more.")
+	put(t, store, "search/deep/er/Needle", "a new needle")
+	put(t, store, "search/value", "Straße")
+	p.await(`[...document.querySelectorAll(".keys tbody tr")].map((row) => row.innerText.replace(/\s+/, " ")).join() === "deep/er/Needle a new needle"`)
+
 	p.submit("find", "straße")
 	p.sees("Found 1.")
 	p.submit("find", "nowhere")
@@ -426,6 +437,49 @@ func testSpace(t *testing.T, member string, store *clientv3.Client) {
 	put(t, store, "sizes/more", "")
 	p.sees("Keys without a folder")
 	p.sees("of 1.5 MiB")
+}
+
+// TestKeysSayWhatIsUnknownOrLost checks the previews after large values, and the questions about keys that cannot be brought back.
+func TestKeysSayWhatIsUnknownOrLost(t *testing.T) {
+	c, ctx := start(t, 1), harness.Context(t)
+	store := connect(t, c)
+	large := strings.Repeat("v", 1_400_000)
+	for _, key := range []string{"one/!a", "three/!a", "three/!b", "three/!c"} {
+		put(t, store, key, large)
+	}
+	putMany(t, store, "one/", 0, 10)
+	putMany(t, store, "three/", 0, 10)
+	put(t, store, "one/z", "")
+
+	const previews = `[...document.querySelectorAll(".preview")]`
+	p := open(t, c.Members[0].ClientURL, "#/keys/one/")
+	p.await(previews + `.slice(-2).map((e) => e.innerText).join() === "v,empty"`)
+	p.visit("#/keys/three/")
+	p.await(previews + `.at(-1)?.innerText === "not loaded: open the key"`)
+
+	lease, err := store.Grant(ctx, 600)
+	testenv.Must(t, err)
+	contender := fmt.Sprintf("leased/%x", lease.ID)
+	put(t, store, "leased/web", "up", clientv3.WithLease(lease.ID))
+	put(t, store, contender, "", clientv3.WithLease(lease.ID))
+	for key, warning := range map[string]string{"leased/web": "It has a lease, so Restore does not bring it back.", contender: "a lock can get a second holder"} {
+		p.visit("#/keys/leased/?key=" + key)
+		p.press("Delete…")
+		p.seesInDialog(key, warning)
+		p.confirm("Cancel")
+	}
+
+	p.press("Export…")
+	p.seesInDialog("Import skips keys that have a lease")
+	p.download("Export")
+	p.sees("Exported 2 keys. Import will skip 2 keys with a lease.")
+
+	// A pause leaves a gap, also before the first change.
+	p.visit("#/live/quiet/")
+	p.sees("Waiting for changes")
+	p.press("Pause")
+	p.press("Resume")
+	p.sees("Changes before this line may be missing")
 }
 
 // TestMillionKeys checks that the first screen needs as many requests for a million keys as for a few.

@@ -17,24 +17,30 @@ function field(label, bytes) {
   return text === null ? {[`${label}_base64`]: btoa(bytes)} : {[label]: text};
 }
 
-export const exportFolder = ({prefix, revision: chosen}) => ask({
+export const exportFolder = ({prefix, revision: chosen, find}) => ask({
   title: prefix ? `Export the keys that begin with ${name(prefix)}?` : "Export all keys?", action: "Export",
-  text: `You get a JSON file with their names and values, as they ${chosen ? `were at revision ${count(chosen)}` : "are now"}. Secrets in them are readable there.`,
+  text: [
+    `You get a JSON file with their names and values, as they ${chosen ? `were at revision ${count(chosen)}` : "are now"}. Secrets in them are readable there.`,
+    find && "The search does not limit the export.",
+    "The file is no backup: Import skips keys that have a lease, and those of locks, jobs and reboots.",
+  ],
   run: async (_, {signal, progress}) => {
     const {count: all, revision: now} = await range({...within(prefix), revision: chosen, count_only: true}, signal);
     const revision = chosen || now;
+    let leased = 0;
     async function* parts() {
       let done = 0;
       yield `{"revision": ${revision}, "keys": [`;
       for await (const keys of scan({...within(prefix), revision}, signal)) {
         yield keys.map(({key, value, lease}) =>
           (done++ ? ",\n" : "\n") + JSON.stringify({...field("key", key), ...field("value", value), lease: lease !== "0" || undefined})).join("");
+        leased += keys.filter(({lease}) => lease !== "0").length;
         progress(`${count(done)} of ${many(all, "key")}`);
       }
       yield "\n]}\n";
     }
     await download(`${prefix.slice(0, 60).match(/\w+/g)?.join("-") ?? "keys"}-${revision}.json`, parts());
-    say(`Exported ${many(all, "key")}.`);
+    say(`Exported ${many(all, "key")}.${leased > 0 ? ` Import will skip ${many(leased, "key")} with a lease.` : ""}`);
   },
 });
 

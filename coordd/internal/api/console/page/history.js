@@ -102,7 +102,7 @@ async function present({key}, signal) {
 
 function row({key, old, now}, at, address) {
   const [text, kind] = !old ? ["created", "good"] : !now ? ["deleted", "bad"] : ["changed", ""];
-  return el("tr", {class: key === at.key && "chosen"},
+  return el("tr", {class: key === at.key && "chosen", "data-key": key},
     el("th", {scope: "row"}, el("a", {href: address({key})}, el("bdi", {}, name(key.slice(at.prefix.length) || key, 100)))),
     el("td", {}, el("span", {class: `tag ${kind}`}, text)),
     el("td", {class: "number"}, now && count(now.changed)));

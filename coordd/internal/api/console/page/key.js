@@ -8,6 +8,7 @@ import {count, duration, exactly, many} from "./format.js";
 import {oldestRevision} from "./history.js";
 import {say, unsay} from "./news.js";
 import {write} from "./outcome.js";
+import {coordinationRisk, isCoordination} from "./prefix.js";
 import {restore} from "./restore.js";
 import {go} from "./route.js";
 import {empty, load, redraw, toRead} from "./state.js";
@@ -92,8 +93,7 @@ export function detail(at, address, signal, changed) {
 
   // deleteKey gets the key as the user saw it: it may change while the question is open.
   const deleteKey = (shown) => ask({
-    title: `Delete the key ${name(key)}?`, text: "The slider still shows it afterwards, until the history is compacted.",
-    action: "Delete", danger: true,
+    title: `Delete the key ${name(key)}?`, text: describeLoss(shown), action: "Delete", danger: true,
     run: (_, {change}) => change({...removing(shown), news: describeDeletion}).then(written),
   });
 
@@ -146,6 +146,7 @@ export function detail(at, address, signal, changed) {
   // since shows what has become of the key after the chosen revision.
   function since(shown, other) {
     const until = at.other ? `revision ${count(at.other)}` : "now";
+    if (!shown && !other) return el("p", {class: "note"}, at.other ? `There was none at ${until} either.` : "There is none now either.");
     if (shown?.changed === other?.changed) return el("p", {class: "note"}, `It did not change until ${until}.`);
     return [
       el("div", {class: "title"}, el("h3", {}, `What changed until ${until}`),
@@ -165,6 +166,15 @@ export function detail(at, address, signal, changed) {
   }
 
   return {view};
+}
+
+// describeLoss says what the deletion of a key means.
+function describeLoss(shown) {
+  const slider = "The slider still shows it afterwards, until the history is compacted.";
+  if (isCoordination(shown)) {
+    return [el("p", {class: "summary bad"}, `This is a key of locks, jobs or reboots. Without such keys, ${coordinationRisk}. Restore does not bring it back.`), slider];
+  }
+  return shown.lease === "0" ? slider : `${slider} It has a lease, so Restore does not bring it back.`;
 }
 
 // editor changes the text of editing, and shows the difference before it calls save.

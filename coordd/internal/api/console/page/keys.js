@@ -12,7 +12,7 @@ import {detail} from "./key.js";
 import {deletePrefix} from "./prefix.js";
 import {go, link} from "./route.js";
 import {begin, empty, followChanges, load, redraw, toRead} from "./state.js";
-import {folders, list, previews, range, scan, usage, within} from "./store.js";
+import {folders, get, lastChanges, list, newestRevision, previews, range, scan, usage, within} from "./store.js";
 import {term} from "./terms.js";
 
 export const title = "Keys";
@@ -150,7 +150,7 @@ function listView(page, at, address, more) {
 function folderRow({folder}, page, {prefix}, address) {
   const taken = page.sizes.get(folder);
   const all = page.sizes.get(prefix);
-  return el("tr", {},
+  return el("tr", {"data-key": `folder ${folder}`},
     el("th", {scope: "row"}, el("a", {class: "folder", href: address({prefix: folder, key: ""})}, el("bdi", {}, name(folder.slice(prefix.length), 100)))),
     el("td", {class: "note"}, taken && [many(taken.keys, "key"), `, ${size(taken.bytes)}`,
       taken.history > 0 && [" and ", term("history", `${size(taken.history)} of history`)],
@@ -160,12 +160,17 @@ function folderRow({folder}, page, {prefix}, address) {
 
 function keyRow({key, changed, lease}, page, at, address) {
   const short = at.flat ? key : key.slice(at.prefix.length);
-  const value = page.values.get(key);
-  return el("tr", {class: key === at.key && "chosen"},
+  return el("tr", {class: key === at.key && "chosen", "data-key": key},
     el("th", {scope: "row"}, el("a", {href: address({key}), "aria-current": key === at.key && "true"}, el("bdi", {}, name(short || key, 100)))),
-    el("td", {class: "preview"}, value !== undefined && el("bdi", {}, value)),
+    el("td", {class: "preview"}, previewOf(page.values.get(key), page.complete)),
     el("td", {class: "number wide"}, count(changed)),
     el("td", {class: "wide"}, lease !== "0" && el("span", {class: "tag"}, "lease")));
+}
+
+// previewOf tells a value that the page has not read from an empty one.
+function previewOf(value, isComplete) {
+  if (value === undefined) return el("i", {}, isComplete ? "not loaded: open the key" : "…");
+  return value === "" ? el("i", {}, "empty") : el("bdi", {}, value);
 }
 
 function nothing({prefix, revision}) {
@@ -199,7 +204,6 @@ const textOf = (bytes) => /[\x80-\xff]/.test(bytes) && toText(bytes) || bytes;
 // of words, so the page reads them all.
 export function search(at, address, signal, needs, stays) {
   const where = within(at.prefix);
-  const word = textOf(at.find).toLowerCase();
   const id = JSON.stringify([at.prefix, at.find, at.revision]);
   const anew = () => ({id, from: where.key, seen: 0, hits: [], most: hitsAtOnce});
   if (!stays || searched?.id !== id) searched = anew();
@@ -208,22 +212,27 @@ export function search(at, address, signal, needs, stays) {
   async function read(_, show) {
     const found = searched;
     stop = new AbortController();
-    const ended = AbortSignal.any([signal, stop.signal]);
     const {count: all, revision} = await range({...where, revision: at.revision, count_only: true}, signal); // it may be refused by now
     if (!found.revision) Object.assign(found, {all, revision: at.revision || revision});
-    if (found.done || found.stopped) return found;
+    if (!found.done && !found.stopped) await proceed(found, show);
+    if (!at.revision && revision > found.revision) found.hits = await stillMatching(found.hits, at.find, signal);
+    return found;
+  }
+
+  // proceed searches on until the end, or until the user or the number of hits stops it.
+  async function proceed(found, show) {
+    const ended = AbortSignal.any([signal, stop.signal]);
     show(found);
     try {
       for await (const keys of scan({...where, key: found.from, revision: found.revision}, ended)) {
         ended.throwIfAborted();
-        if (!keys.every((key) => look(found, key, word, at.find))) return found;
+        if (!keys.every((key) => look(found, key, at.find))) return;
         show(found);
       }
       found.done = true;
     } catch (error) {
       if (!stop.signal.aborted) throw error;
     }
-    return found;
   }
 
   const piece = load(read, {needs, value: searched.revision && searched});
@@ -237,28 +246,52 @@ export function search(at, address, signal, needs, stays) {
   const controls = ({done, stopped}) => done ? button("Search again", again) : !stopped ? button("Stop", change(() => searched.stopped = true))
     : button("Continue", change(() => Object.assign(searched, {stopped: false, most: searched.hits.length + hitsAtOnce})));
 
-  return {again, view: () => piece.view((found) => [
+  return {again, reload: piece.reload, view: () => piece.view((found) => [
     el("div", {class: "bar"},
       el("span", {class: "grow"}, `${found.done ? "Searched" : found.stopped ? "Stopped after" : "Searching:"} ${count(found.seen)} of ${many(found.all, "key")}`,
-        ` at revision ${count(found.revision)}. Found ${count(found.hits.length)}.`),
+        ` at revision ${count(found.revision)}. Found ${count(found.hits.length)}.`,
+        !at.revision && newestRevision() > found.revision && " Later writes may have added more."),
       !found.done && el("progress", {max: found.all, value: found.seen, "aria-label": "Keys searched"}), controls(found)),
     found.hits.length === 0 ? found.done && empty("No name and no value here contains this.")
-      : table("keys", ["Name", "Value"], found.hits.map(({key, around}) => el("tr", {class: key === at.key && "chosen"},
+      : table("keys", ["Name", "Value"], found.hits.map(({key, around}) => el("tr", {class: key === at.key && "chosen", "data-key": key},
         el("th", {scope: "row"}, el("a", {href: address({key})}, el("bdi", {}, name(key.slice(at.prefix.length) || key, 100)))),
         el("td", {class: "key"}, el("bdi", {}, around[0], el("mark", {}, around[1]), around[2])))))])};
 }
 
-// look notes whether a key contains the word, and returns whether the search goes on. bytes is the word as it was typed.
-function look(found, {key, value}, word, bytes) {
+// hitIn returns the hit in a key that contains the word, in capital or small letters. bytes is the word as it was typed.
+function hitIn({key, value, changed}, bytes) {
+  const word = textOf(bytes).toLowerCase();
   const text = textOf(value);
   const start = text.toLowerCase().indexOf(word);
-  if (start >= 0 || textOf(key).toLowerCase().includes(word) || key.includes(bytes) || value.includes(bytes)) {
-    const [from, to] = start < 0 ? [0, 0] : [start, start + word.length];
-    const parts = [(from > 20 ? "…" : "") + text.slice(Math.max(0, from - 20), from), text.slice(from, to), text.slice(to, to + 40)];
-    // split and join make a copy: a slice would keep the whole value in memory.
-    found.hits.push({key, around: parts.map((part) => part.split(/[\p{Cc}\p{Cf}]/u).join(" "))});
+  const isHit = start >= 0 || textOf(key).toLowerCase().includes(word) || key.includes(bytes) || value.includes(bytes);
+  if (!isHit) return;
+
+  const [from, to] = start < 0 ? [0, 0] : [start, start + word.length];
+  const parts = [(from > 20 ? "…" : "") + text.slice(Math.max(0, from - 20), from), text.slice(from, to), text.slice(to, to + 40)];
+  // split and join make a copy: a slice would keep the whole value in memory.
+  return {key, changed, around: parts.map((part) => part.split(/[\p{Cc}\p{Cf}]/u).join(" "))};
+}
+
+// stillMatching returns hits as they are now, without those that were deleted or no longer contain the word.
+async function stillMatching(hits, bytes, signal) {
+  const revisions = await lastChanges(hits.map(({key}) => key), signal);
+  const current = [];
+  for (const [i, hit] of hits.entries()) {
+    if (revisions[i] === hit.changed) {
+      current.push(hit);
+    } else if (revisions[i]) {
+      const now = await get(hit.key, 0, signal);
+      current.push(now && hitIn(now, bytes));
+    }
   }
-  found.from = key + "\0";
+  return current.filter(Boolean);
+}
+
+// look notes whether a key contains the word, and returns whether the search goes on.
+function look(found, entry, bytes) {
+  const hit = hitIn(entry, bytes);
+  if (hit) found.hits.push(hit);
+  found.from = entry.key + "\0";
   found.stopped = ++found.seen < found.all && found.hits.length >= found.most;
   return !found.stopped;
 }

@@ -17,6 +17,7 @@ export function show(main, {place: prefix}) {
   const rows = el("tbody");
   let paused = false;
   let seen = 0; // changes since the screen was opened
+  let watches = 0; // that have begun: changes between two of them are not seen
   let waiting = []; // rows for the next frame
   let changes; // the stream
 
@@ -27,7 +28,7 @@ export function show(main, {place: prefix}) {
       request: {create_request: {key: btoa(key), range_end: btoa(end)}},
       needs: () => toRead(prefix),
       receive: (answer) => {
-        if (answer.created) waiting.push(divider(seen === 0 ? "Waiting for changes" : "Changes before this line may be missing"));
+        if (answer.created) waiting.push(divider(watches++ === 0 ? "Waiting for changes" : "Changes before this line may be missing"));
         for (const event of answer.events ?? []) {
           seen++;
           waiting.push(row(event));
@@ -78,7 +79,7 @@ export function show(main, {place: prefix}) {
         el("span", {class: "note", role: "status"}, paused ? "Paused. Resume continues with the present." : `${count(seen)} changes seen`,
           seen > mostRows && `, the last ${mostRows} shown`)),
       instead);
-    render(foot, !instead && seen === 0 && empty("No key has changed since you opened this screen. Write one, and it appears here:",
+    render(foot, !instead && !paused && seen === 0 && empty("No key has changed while this screen was watching. Write one, and it appears here:",
       `coordctl put ${quotedBytes(`${prefix}greeting`)} hello`));
   }
 

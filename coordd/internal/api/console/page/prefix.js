@@ -70,6 +70,14 @@ async function countKeys(prefix) {
 const isContender = (key, lease) => lease !== "0" && new RegExp(`/${BigInt(lease).toString(16)}(-[^/]*)?$`).test(key);
 
 /**
+ * Reports whether a key belongs to locks, jobs or reboots.
+ * @param {{key: string, value: string, lease: string}} entry
+ */
+export const isCoordination = ({key, value, lease}) => isContender(key, lease) || shapes.some((shape) => shape.key.test(key) && shape.value.test(value));
+
+export const coordinationRisk = "a lock can get a second holder, a job can run again, and too many machines can reboot";
+
+/**
  * Returns the first key with a prefix that belongs to locks, jobs or reboots, if there is one.
  * @param {string} prefix
  * @param {number} revision
@@ -78,13 +86,8 @@ async function findCoordination(prefix, revision) {
   for (const where = within(prefix); ; ) {
     const page = await range({...where, revision, limit: searchedKeys, keys_only: true});
     for (const {key, lease} of page.keys) {
-      if (isContender(key, lease)) return key;
-
-      const fitting = shapes.filter((shape) => shape.key.test(key));
-      if (fitting.length === 0) continue;
-
-      const {value} = await get(key, revision);
-      if (fitting.some((shape) => shape.value.test(value))) return key;
+      const needsValue = shapes.some((shape) => shape.key.test(key));
+      if (isCoordination(needsValue ? await get(key, revision) : {key, value: "", lease})) return key;
     }
 
     if (!page.more) return;
@@ -140,7 +143,7 @@ const describeKeys = ({keys, count: all, isWholeStore, coordination}, isRecount)
     "If they change all the time, stop the program that writes them, or use ", el("code", {}, "coordctl del --prefix"), "."),
   isWholeStore && el("p", {class: "summary bad"}, "This deletes every key in the store."),
   coordination && el("p", {class: "summary bad"}, `This includes keys of locks, jobs or reboots, such as ${name(coordination)}. `,
-    "Without them, a lock can get a second holder, a job can run again, and too many machines can reboot. Restore does not bring them back."),
+    `Without them, ${coordinationRisk}. Restore does not bring them back.`),
   el("pre", {class: "value", tabindex: 0, "aria-label": "Keys to delete"},
     keys.map(({key}) => `${name(key)}\n`), all > keys.length && `and ${count(all - keys.length)} more`),
   "The slider still shows them afterwards, until the history is compacted. " +

@@ -150,5 +150,5 @@ export async function restore(where, revision, seen, signal) {
 export async function compareFile(entries, signal, progress) {
   const source = fromValues(entries);
   const plan = await compare(source, 0, signal, progress);
-  return () => review(source, plan, "Import", "");
+  return () => review(source, plan, "Import", "Keys that are not in the file stay as they are.");
 }

@@ -264,13 +264,26 @@ export function mayChange(key) {
 
 const previewBytes = 300_000; // of a page of keys
 
-// previews returns the values of neighbouring keys, a few at first, until they become many bytes.
+// previews returns the values of neighbouring keys, a few at first, until they become many bytes. One large value says
+// little about its neighbours, so it counts only as a third of that limit.
 export async function* previews(keys, revision, signal) {
   let bytes = 0;
   const end = keys.at(-1) + "\0";
   for (let from = 0, limit = 5; from < keys.length && bytes < previewBytes; from += limit, limit *= 2) {
     const part = (await range({key: keys[from], end, revision, limit}, signal)).keys;
-    bytes += part.reduce((sum, {value}) => sum + value.length, 0);
+    bytes += part.reduce((sum, {value}) => sum + Math.min(value.length, previewBytes / 3), 0);
     yield* part;
   }
+}
+
+// lastChanges returns the revision of the last change of each of some sorted keys, and undefined for one that does not exist.
+// Keys that are close to each other need only one request.
+export async function lastChanges(keys, signal) {
+  const found = new Map();
+  for (let rest = keys; rest.length > 0;) {
+    const page = await range({key: rest[0], end: rest.at(-1) + "\0", limit: pageKeys, keys_only: true}, signal);
+    for (const {key, changed} of page.keys) found.set(key, changed);
+    rest = page.more ? rest.filter((key) => key > page.keys.at(-1).key) : [];
+  }
+  return keys.map((key) => found.get(key));
 }
