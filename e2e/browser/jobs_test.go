@@ -3,6 +3,7 @@ package browser
 import (
 	"context"
 	"errors"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -43,6 +44,17 @@ func testJobs(t *testing.T, member string, client *clientv3.Client) {
 	p.visit("#/jobs/%3cb%3ereport%3c/b%3e")
 	p.sees("Last runs of <b>report</b>")
 	p.sees("*-*-* 02:00:00 Europe/Berlin")
+
+	// The next run of backup does not find its command.
+	p.visit("#/jobs/")
+	p.seesInRow("backup", "succeeded")
+	run := exec.CommandContext(harness.Context(t), testenv.Program(t, "coordctl"), "--endpoints", member,
+		"run", "--lock", "backup", "--schedule", "* * * * *", "--", "no-such-program")
+	if out, err := run.CombinedOutput(); run.ProcessState.ExitCode() != 127 {
+		t.Fatalf("coordctl run: %v, want exit code 127\n%s", err, out)
+	}
+	p.seesInRow("backup", "failed exit code 127")
+
 	for _, name := range []string{"backup", "<b>report</b>", "old"} {
 		testenv.Must(t, admin.ForgetJob(harness.Context(t), client, name))
 	}

@@ -217,9 +217,12 @@ func (o *runOptions) run(r cli.Request, command []string) error {
 }
 
 func (o *runOptions) runChild(r request, c *child) error {
-	if c.Err != nil {
-		return runExitCode(c.Err) // before anyone waits for the lock
+	// A missing command fails before anyone waits for the lock. But a job needs the lock to record that it has failed.
+	isFailedJob := o.isJob() && errors.Is(c.Err, exec.ErrNotFound)
+	if c.Err != nil && !isFailedJob {
+		return runExitCode(c.Err)
 	}
+
 	o.reason = cmp.Or(o.reason, c.Args[0])
 	if !o.beginStart(r.Request) {
 		return nil
@@ -230,7 +233,7 @@ func (o *runOptions) runChild(r request, c *child) error {
 		if slot := hold.Token().Fields().Slot; slot != "" {
 			c.Env = append(c.Env, "COORDD_SLOT="+slot)
 		}
-		if o.oncePer > 0 || o.isScheduled() {
+		if o.isJob() {
 			return o.runJob(r.Request, c, hold)
 		}
 		return runByHand(r.Request, c, hold)

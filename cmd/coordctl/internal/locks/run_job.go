@@ -44,6 +44,8 @@ func (o *runOptions) checkJob(r cli.Request) (err error) {
 
 func (o *runOptions) isScheduled() bool { return o.start.Schedule != nil }
 
+func (o *runOptions) isJob() bool { return o.oncePer > 0 || o.isScheduled() }
+
 // beginStart notes the time of this start. It reports false, and says why, before the schedule's first due time.
 func (o *runOptions) beginStart(r cli.Request) (goesOn bool) {
 	now := time.Now()
