@@ -11,7 +11,7 @@ import (
 
 func forgetCommand(f *pflag.FlagSet) command {
 	var reason string
-	f.StringVar(&reason, "reason", "", "reason, shown in the history")
+	addReason(f, &reason, "reason, shown in the history")
 	force := addForce(f, "also skip the machine in its rollouts and release its slot, even if it has failed")
 	return command{
 		Use:   "forget ID|HOST",

@@ -28,7 +28,7 @@ func holdCommand(f *pflag.FlagSet) command {
 		length, err = input.RetentionUpTo(text, slots.MaxDuration)
 		return err
 	})
-	f.StringVar(&reason, "reason", "", "reason, shown in the plan and the history")
+	addReason(f, &reason, "reason, shown in the plan and the history")
 	f.BoolVar(&force, "force", false, "accept an id that the store does not know, such as that of a FleetLock client")
 	return command{
 		Use:   "hold [ID|HOST --for DURATION --reason WHY]",

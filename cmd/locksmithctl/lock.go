@@ -85,7 +85,7 @@ func unlockCommand(f *pflag.FlagSet) command {
 	var force bool
 	var reason string
 	f.BoolVar(&force, "force", false, "also remove a record that cannot be read")
-	f.StringVar(&reason, "reason", "", "reason, shown in the history")
+	addReason(f, &reason, "reason, shown in the history")
 	return command{
 		Use:   "unlock [ID|HOST]",
 		Short: "Release the slot of this machine or another",

@@ -15,7 +15,7 @@ import (
 func pauseCommand(f *pflag.FlagSet) command {
 	var reason string
 	var cluster bool
-	f.StringVar(&reason, "reason", "", "reason, shown to waiting machines")
+	addReason(f, &reason, "reason, shown to waiting machines")
 	f.BoolVar(&cluster, "cluster", false, "pause all groups")
 	return command{
 		Use:   "pause --reason WHY",

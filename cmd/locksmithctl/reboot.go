@@ -12,7 +12,7 @@ import (
 
 func rebootCommand(f *pflag.FlagSet) command {
 	var reason string
-	f.StringVar(&reason, "reason", "", "reason, shown in the history")
+	addReason(f, &reason, "reason, shown in the history")
 	force := addForce(f, "skip the drain, and only warn of blockers; shown in the history, and has no variable")
 	return command{
 		Use:   "reboot",

@@ -12,7 +12,7 @@ import (
 
 func rolloutPauseCommand(f *pflag.FlagSet) command {
 	var reason string
-	f.StringVar(&reason, "reason", "", "reason, shown in the status")
+	addReason(f, &reason, "reason, shown in the status")
 	return command{
 		Use:   "pause [ID]",
 		Short: "Let no further machine of a rollout begin",
@@ -76,7 +76,7 @@ If a second pause has joined the first, resume shows both reasons and changes no
 
 func rolloutCancelCommand(f *pflag.FlagSet) command {
 	var reason string
-	f.StringVar(&reason, "reason", "", "reason, shown in the status")
+	addReason(f, &reason, "reason, shown in the status")
 	return command{
 		Use:   "cancel [ID]",
 		Short: "End a rollout for good",
@@ -137,7 +137,7 @@ stage, so do all machines that have yet to update. If the update has expired, no
 func rolloutSkipCommand(f *pflag.FlagSet) command {
 	var id, reason string
 	f.StringVar(&id, "id", "", "the rollout (default the one that is not over)")
-	f.StringVar(&reason, "reason", "", "reason, shown in the status")
+	addReason(f, &reason, "reason, shown in the status")
 	return command{
 		Use:   "skip HOST...",
 		Short: "Continue without some machines",

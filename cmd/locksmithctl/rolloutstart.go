@@ -28,7 +28,7 @@ type startFlags struct {
 func rolloutStartCommand(f *pflag.FlagSet) command {
 	var o startFlags
 	f.SortFlags = false
-	f.StringVar(&o.Reason, "reason", "", "reason, shown to users of the machines and in the history")
+	addReason(f, &o.Reason, "reason, shown to users of the machines and in the history")
 	f.StringVar(&o.Unit, "restart", "", "restart this `unit` instead of rebooting")
 	f.BoolVar(&o.Update, "update", false, "run each machine's update, and reboot it only if it then needs that")
 	f.BoolVar(&o.UnlessFailed, "unless-failed", false, "with --update: refuse while a failure in an earlier update has not been answered")

@@ -154,7 +154,7 @@ func serviceMoveCommand(f *pflag.FlagSet) command {
 	var to, reason string
 	var wait time.Duration
 	f.StringVar(&to, "to", "", "`host` that is to lead (default the standby that has waited longest)")
-	f.StringVar(&reason, "reason", "", "why, for the journal of the leader")
+	addReason(f, &reason, "why, for the journal of the leader")
 	f.DurationVar(&wait, "wait", 10*time.Minute, "longest wait for the stop and the start")
 	return command{
 		Use:   "move NAME",

@@ -47,7 +47,7 @@ var meanings = map[string]string{
 	"cluster": "`true` means all groups together. Do not give a group then",
 	"machine": "names a machine by its ID or host name, and is required. `explain` also takes the beginning of one",
 	"lines":   "says how many of the newest events to return; the default is 50. The store keeps about 1,000 for each group",
-	"reason":  "says why, for those who read the history. `pause`, `unlock` and `forget` require it",
+	"reason":  "says why, for those who read the history. `pause`, `hold`, `unlock` and `forget` require it. It must not be only spaces",
 	"max":     "sets the limit, from 0 to 1000000, and is required. 0 stops all reboots",
 	"fence":   "releases the slot only if it still has this fence, and not a slot that the machine got later",
 	"force": "with `true`, `unlock` also removes a record that cannot be read; `machine` is its ID then. `hold` then accepts an ID " +

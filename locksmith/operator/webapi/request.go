@@ -90,6 +90,9 @@ func parse(r *http.Request, allowed string) (*request, error) {
 	if machine, err := input.Clean(q.Machine); err == nil { // the id in a damaged record can have any character
 		q.Machine = machine
 	}
+	if err := operator.CheckReason(q.Reason); err != nil {
+		return nil, invalid("reason: %v", err)
+	}
 	if err := q.validate(); err != nil {
 		return nil, err
 	}
