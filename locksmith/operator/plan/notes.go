@@ -16,6 +16,21 @@ import (
 // This file has the notes and warnings above the table of a plan. They tell of what no line of the table would show, such as
 // the pause of a group without machines, or a setting that many agents share.
 
+// Notes returns whole sentences about the restarts in other groups.
+func (p *Plan) Notes() []string { return slices.Concat(p.PausedUnitNotes(), p.OtherRestartNotes()) }
+
+// Warnings returns what may be set up wrongly in the group.
+func (p *Plan) Warnings() []string {
+	return slices.Concat(OutdatedWarnings(p.Outdated), p.SettingsWarnings, p.QuorumWarnings, p.CanaryWarnings, p.SharedMembers.Warnings())
+}
+
+// UnlistedHolds returns the holds that no machine of the plan shows, such as those of FleetLock clients.
+func (p *Plan) UnlistedHolds() []slots.MachineHold {
+	return slices.DeleteFunc(slices.Clone(p.Schedule.Holds), func(h slots.MachineHold) bool {
+		return slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.ID == h.ID })
+	})
+}
+
 // OutdatedWarnings returns one warning that tells the operator to upgrade the named agents, or none if there are no names. The names
 // come from [slots.GroupView.OutdatedAgents]. The e50cfaa0 in the text is the commit of the release to upgrade to.
 func OutdatedWarnings(names []string) []string {

@@ -68,7 +68,7 @@ func meaningOf(m *plan.Machine, isInRollout bool) string {
 func Explanation(w io.Writer, group string, m *plan.Explanation, rollouts []string) {
 	fmt.Fprintf(w, "%s of group %s %s.\n", line.Printable(m.Name()), group, meaningOf(&m.Machine, len(rollouts) > 0))
 	for _, field := range []struct{ name, text string }{
-		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", string(m.State)}, {"Phase", phaseText(m.Machine)}, {"Wanted", m.Wanted},
+		{"Machine id", m.ID}, {"Zone", m.Zone}, {"Agent", string(m.State)}, {"Phase", m.PhaseName()}, {"Wanted", m.Wanted},
 		{"Kernel", beforeAndAfter(m.KernelBefore, m.Kernel)}, {"System", beforeAndAfter(m.OSBefore, m.OS)},
 	} {
 		if field.text != "" {

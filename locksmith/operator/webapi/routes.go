@@ -58,8 +58,18 @@ func (q *request) turns(ctx context.Context) (any, error) {
 	return plan.ReadForecast(ctx, q.in, fleet, time.Now())
 }
 
+// explainedMachine is the answer of explain.
+type explainedMachine struct {
+	*plan.Explanation
+	plan.Summary
+}
+
 func (q *request) explain(ctx context.Context) (any, error) {
-	return plan.Explain(ctx, q.in, q.Machine, time.Now())
+	e, err := plan.Explain(ctx, q.in, q.Machine, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return explainedMachine{e, e.Summary()}, nil
 }
 
 func (q *request) history(ctx context.Context) (any, error) {
