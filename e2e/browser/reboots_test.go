@@ -2,7 +2,9 @@ package browser
 
 import (
 	"encoding/json"
+	"errors"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,16 +16,22 @@ import (
 	"github.com/coordd/coordd/recipes/human"
 )
 
-// testReboots tests all actions of the screen Reboots, and checks the results with locksmithctl.
-func testReboots(t *testing.T, member string, _ *clientv3.Client) {
-	locksmithctl := func(arguments ...string) []byte {
+// locksmithctlFor returns a function that runs locksmithctl for a group, and returns its output.
+func locksmithctlFor(t *testing.T, member, group string) func(arguments ...string) []byte {
+	return func(arguments ...string) []byte {
 		t.Helper()
-		out, err := exec.CommandContext(harness.Context(t), testenv.Program(t, "locksmithctl"), append([]string{"--endpoint", member, "--group", "web"}, arguments...)...).Output()
+		arguments = append([]string{"--endpoint", member, "--group", group}, arguments...)
+		out, err := exec.CommandContext(harness.Context(t), testenv.Program(t, "locksmithctl"), arguments...).Output()
 		if err != nil {
 			t.Fatalf("locksmithctl %v: %v", arguments, err)
 		}
 		return out
 	}
+}
+
+// testReboots tests all actions of the screen Reboots, and checks the results with locksmithctl.
+func testReboots(t *testing.T, member string, _ *clientv3.Client) {
+	locksmithctl := locksmithctlFor(t, member, "web")
 	type plan struct {
 		Policy   struct{ Max int }
 		Standing struct{ Pause *struct{ Reason string } }
@@ -41,6 +49,7 @@ func testReboots(t *testing.T, member string, _ *clientv3.Client) {
 	p.sees("No machine takes part yet")
 	locksmithctl("lock", "web-7")
 	p.sees("web-7 has a slot. None waits.")
+	p.seesInRow("web-7", "holds a slot, and may be down")
 
 	p.press("Pause…")
 	p.fill("reason", markup)
@@ -90,6 +99,9 @@ func testClusterPause(t *testing.T, member string, store *clientv3.Client) {
 	testenv.Must(t, err)
 	_, err = group.Acquire(harness.Context(t), slots.Request{ID: "mail-1"})
 	testenv.Must(t, err)
+	p.await(`[...document.querySelectorAll(".log li")].slice(0, 5).every((e, i) => e.innerText.includes($1[i])) &&
+		document.querySelector(".log li:nth-child(5)") !== null`,
+		[]string{"mail-1 got a slot", "the pause of the whole cluster was ended", "the pause was ended", "the whole cluster was paused: an incident", "reboots were paused"})
 
 	// The cluster's limit is named while it is the tighter one.
 	_, err = group.SetMax(harness.Context(t), 100)
@@ -155,4 +167,57 @@ func testForget(t *testing.T, member string, store *clientv3.Client) {
 	p.fill("reason", "repaired")
 	p.press("Unlock")
 	p.sees("No machine has a slot.")
+}
+
+// TestRefusedFleetLockClient checks that the page shows a client without an agent, and its hold, as locksmithctl plan does.
+func TestRefusedFleetLockClient(t *testing.T) {
+	c := start(t, 1)
+	member := c.Members[0].ClientURL
+	locksmithctl := locksmithctlFor(t, member, "edge")
+	group, err := slots.NewGroup(connect(t, c), slots.DefaultPrefix, "edge")
+	testenv.Must(t, err)
+
+	locksmithctl("hold", "edge-1", "--force", "--for", "1d", "--reason", "a migration")
+	request := slots.Request{ID: "edge-1", TakenBy: slots.TakenByFleetLock, Since: time.Now()}
+	_, err = group.Acquire(harness.Context(t), request)
+	refused, isRefused := errors.AsType[*slots.RefusedError](err)
+	if !isRefused {
+		t.Fatalf("a client on hold got %v, want a refusal", err)
+	}
+	testenv.Must(t, group.AddRefusedClient(harness.Context(t), request.ID, refused.Reason(), time.Now()))
+	locksmithctlFor(t, member, "unit-nginx.service")("pause", "--reason", "a bad config")
+
+	p := open(t, member, "#/reboots/edge")
+	p.sees("No machine has a slot. 1 FleetLock client waits.")
+	p.seesInRow("edge-1", refused.Reason().String())
+	p.sees("Restarts in group unit-nginx.service are PAUSED")
+	p.inspect("fleetlock")
+	p.pressIn("edge-1", "End hold…", "Other machines on hold")
+	p.confirm("End the hold")
+	p.await(`!document.body.innerText.includes("Other machines on hold")`)
+	if holds := locksmithctl("-o", "json", "hold"); strings.TrimSpace(string(holds)) != "[]" {
+		t.Errorf("the group has the holds %s, want none", holds)
+	}
+}
+
+// TestPauseEndsMeanwhile checks that a pause needs a reason, and that nothing on the page claims a pause after its end.
+func TestPauseEndsMeanwhile(t *testing.T) {
+	member := start(t, 1).Members[0].ClientURL
+	locksmithctl := locksmithctlFor(t, member, "web")
+	locksmithctl("lock", "web-7")
+
+	p := open(t, member, "#/reboots/web")
+	p.press("Pause…")
+	p.fill("reason", "   ")
+	p.press("Pause")
+	p.sees("reason: it has only spaces")
+	p.fill("reason", "a storm")
+	p.confirm("Pause")
+	p.sees("Reboots are paused since")
+
+	// The notice warns that web-7 continues, so it stays. It must still be true after a colleague has resumed.
+	p.await(`/\d\d:\d\d.*: You paused the reboots of web\. Warning: /.test(document.getElementById("notice").innerText)`)
+	locksmithctl("resume")
+	p.sees("the pause was ended")
+	p.await(`!/(is|are) paused/.test(document.body.innerText)`)
 }

@@ -14,6 +14,9 @@ export const defaultGroup = "default";
 // sizeOf returns the number of machines in the excerpt of a plan.
 export const sizeOf = ({counts}) => Object.values(counts).reduce((sum, n) => sum + n, 0);
 
+// isEmpty reports whether a plan knows of no machine, with or without an agent.
+export const isEmpty = (plan) => sizeOf(plan) === 0 && !plan.refused_clients && !plan.unlisted_holds;
+
 // choice links to a screen of each group.
 export function choice(screen, groups, group) {
   return groups?.some((g) => g.group !== group) && el("nav", {class: "choice", "aria-label": "Groups"}, groups.map((g) =>
@@ -34,7 +37,7 @@ export async function busiestGroup(signal) {
   const active = groups.find(({holders}) => holders.length > 0) ?? groups.find(({waiting}) => waiting > 0);
   if (active) return active.group;
   for (const {group} of groups) {
-    if (sizeOf(await call("locksmith/v1/plan", {group, limit: 0}, signal)) > 0) return group;
+    if (!isEmpty(await call("locksmith/v1/plan", {group, limit: 0}, signal))) return group;
   }
 }
 

@@ -2,12 +2,13 @@
 
 import {call} from "./api.js";
 import {fromText, label, toText} from "./bytes.js";
-import {ask} from "./dialog.js";
+import {ask, remarksOf} from "./dialog.js";
 import {button, cell, el, render, table} from "./dom.js";
 import {above, firstLimit, followFleet, matching, restFactor, selection} from "./excerpt.js";
-import {readCount, readDuration} from "./fields.js";
+import {readCount} from "./fields.js";
 import {duration, many, moment, since, when} from "./format.js";
-import {busiestGroup, choice, defaultGroup, noMachines, sizeOf, turnTo, worstProblem} from "./groups.js";
+import {busiestGroup, choice, defaultGroup, isEmpty, noMachines, sizeOf, turnTo, worstProblem} from "./groups.js";
+import {askToResume, awaitsCancel, changing, holdButton, limitOf, origin, planOf, reasonField, stopOf} from "./plan.js";
 import {findings, inGroup, mostOnScreen, problemsOn} from "./problems.js";
 import {start} from "./rollouts.js";
 import {link} from "./route.js";
@@ -23,30 +24,34 @@ export const letter = "r";
 
 const historyLines = 30; // at first, and with each further page
 const newestLines = 4; // the events of one reboot
-const standings = {
-  holds: ["slot", "", "It has a slot, so it may be down."],
-  next: ["next", "warn", "It gets the next free slot."],
-  waits: ["waits", "warn", "It is in the queue."],
-  kept: ["not yet", "", "It needs a reboot or an update, but its window or something else forbids it now."],
-  awaits: ["needs reboot", "warn", "It needs a reboot, and waits for a rollout."],
-  updating: ["updating", "warn", "It has lost its slot, and lets its update end."],
-  settled: ["up to date", "", "It needs no reboot."],
-  missing: ["missing", "bad", "Its agent does not respond."],
-  silent: ["silent", "warn", "Its agent does not respond. That may be due to the store."],
-  failed: ["failed", "bad", "It has failed."],
-  unhealthy: ["unhealthy", "bad", "Its health checks fail. Later stages wait until it has recovered and soaked again."],
-  unknown: ["unknown", "warn", "Its agent cannot tell whether it needs a reboot."],
-  absent: ["absent", "", "Only the history knows it."],
+
+// The member sums each machine up as 'locksmithctl plan' does. These tables only add colours and explanations.
+const conditions = {
+  holds: ["", "It has a slot, so it may be down."],
+  next: ["warn", "It gets the next free slot."],
+  waits: ["warn", "It is in the queue."],
+  blocked: ["", "It needs a reboot or an update, and is not in the queue."],
+  "needs reboot": ["warn", "It needs a reboot, and waits for a rollout."],
+  idle: ["", "It needs no reboot."],
+  missing: ["bad", "Its agent does not respond."],
+  silent: ["warn", "Its agent does not respond. That may be due to the store."],
+  failed: ["bad", "It has failed."],
+  unhealthy: ["bad", "Its health checks fail. Later stages wait until it has recovered and soaked again."],
+  unknown: ["warn", "Its agent cannot tell whether it needs a reboot."],
+  absent: ["", "Only the history knows it."],
 };
-const phases = {
-  held: "still up", draining: "moves its work elsewhere", updating: "installs updates", rebooting: "down", back: "back",
-  verifying: "back, checks its health",
+const activities = {
+  held: "a slot, and may be down", // after 'lock', or for a FleetLock client, nobody reports what the machine does
+  draining: "a slot, moves its work elsewhere", updating: "a slot, installs updates", rebooting: "a slot, reboots", back: "a slot, is back",
+  verifying: "a slot, checks its health", "stayed up": "a slot, has not rebooted, checks its health", restart: "a slot, restarts a service",
+  failed: "and keeps its slot",
 };
 const events = {
   granted: "got a slot", rebooting: "reboots", back: "is back", failed: "has failed", returned: "is back and healthy",
   released: "released its slot", ended: "gave up", unlocked: "lost its slot", paused: "reboots were paused", resumed: "the pause was ended",
   forgotten: "was forgotten", hold: "was put on hold", unhold: "is not on hold any more",
 };
+const clusterEvents = {paused: "the whole cluster was paused", resumed: "the pause of the whole cluster was ended"};
 
 export function show(main, {place, options: {machine, view}}) {
   const group = toText(place) || defaultGroup;
@@ -60,7 +65,8 @@ export function show(main, {place, options: {machine, view}}) {
   const changes = followFleet(needs);
   const shown = selection(`reboots/${group}`, () => planned.reload());
   const planned = load(readPlan, {needs, restFactor, everyMillis: 4000}); // the stream of a frozen member is silent
-  const history = load(readHistory, {needs, everyMillis: 4000}); // the stream does not notice a lost permission
+  const history = loadHistory({group});
+  const clusterHistory = loadHistory({cluster: true});
   const explained = machine && load(() => read("explain", {machine: toText(machine)}), {needs, restFactor});
 
   // readPlan turns an address without a group to the group that needs attention most.
@@ -69,14 +75,25 @@ export function show(main, {place, options: {machine, view}}) {
     return read("plan", shown.fields);
   }
 
-  // readHistory reads only the newest events, if they continue a full page.
-  async function readHistory(known = []) {
-    if (known.length > lines) {
-      const newest = await read("history", {lines: newestLines + 1});
-      const overlap = known.findIndex((event) => JSON.stringify(event) === JSON.stringify(newest[0]));
-      if (overlap >= 0) return [...known.slice(0, overlap), ...newest].slice(-lines - 1);
-    }
-    return read("history", {lines: lines + 1});
+  // loadHistory returns the events of the group or of the cluster. It reads only the newest ones, if they continue a full page.
+  function loadHistory(scope) {
+    const last = (n) => call("locksmith/v1/history", {...scope, lines: n}, signal);
+    return load(async (known = []) => {
+      if (known.length > lines) {
+        const newest = await last(newestLines + 1);
+        const overlap = known.findIndex((event) => JSON.stringify(event) === JSON.stringify(newest[0]));
+        if (overlap >= 0) return [...known.slice(0, overlap), ...newest].slice(-lines - 1);
+      }
+      return last(lines + 1);
+    }, {needs, everyMillis: 4000}); // the stream does not notice a lost permission
+  }
+
+  // bothHistories shows the events of the group and of the cluster in the order of the store.
+  function bothHistories() {
+    return history.view((own) => clusterHistory.view((shared) => {
+      const all = [...own, ...shared.map((event) => ({...event, isOfCluster: true}))].sort((a, b) => a.revision - b.revision);
+      return [list(all.slice(-lines)), all.length > lines && button("Earlier events", earlier, "more")];
+    }));
   }
 
   function draw() {
@@ -85,27 +102,27 @@ export function show(main, {place, options: {machine, view}}) {
       el("p", {class: "lead"}, "Machines of a ", term("group"), " reboot in turn, so that enough of them are always up. ",
         el("a", {href: link("reboots", fromText(group), {view: "updates"})}, "See which are behind with updates")),
       changes.view(() => planned.view((plan) => [above(choice("reboots", plan.groups, group), findings(problemsOf(group))),
-        sizeOf(plan) === 0 && !history.value?.length && !pauseOf(plan) ? history.view(() => noMachines(group)) : [
+        isEmpty(plan) && !history.value?.length && !pauseOf(plan) ? history.view(() => noMachines(group)) : [
           above(summary(plan), needed(plan)),
           shown.search(sizeOf(plan) > firstLimit),
           el("div", {class: machine ? "split" : ""}, machines(plan, machine), machine && panel(explained, group)),
           shown.rest(matching(plan.machines), plan.more),
-          !machine && [el("h2", {}, "History"), history.view((all) => [list(all.slice(-lines)), all.length > lines && button("Earlier events", earlier, "more")])]]])));
+          refusedClients(plan), unlistedHolds(plan),
+          !machine && [el("h2", {}, "History"), bothHistories()]]])));
   }
 
   function earlier() {
     lines += historyLines;
     history.reload();
+    clusterHistory.reload();
   }
 
   draw();
 }
 
 const pauseOf = ({standing, cluster}) => standing?.pause ?? cluster?.standing?.pause;
-const limitOf = ({policy}) => policy?.max ?? 1;
 const isAbsent = ({standing}) => standing === "missing" || standing === "silent";
-const hasReason = ({reasons: all = []}, wanted) => all.some(({code}) => code === wanted);
-const awaitsRollout = (m) => m.standing === "kept" && hasReason(m, "awaits-rollout");
+const awaitsRollout = ({condition}) => condition === "needs reboot";
 
 // limitText names the limit that leaves the group the fewest slots, and says what fills it besides the group's own holders.
 function limitText(plan) {
@@ -120,22 +137,32 @@ function limitText(plan) {
   return ` At most ${many(max, "machine")} may be down at once${scope}${used}. ${others}${perZone}${zones}`;
 }
 
+// waitingText counts all that wait. It calls a machine next only if the plan does, because the first in the queue may be passed.
+function waitingText({machines: all, counts: {next = 0, waits = 0, kept = 0}, awaiting_rollout: awaiting, refused_clients: refused, more_refused: isCut}) {
+  const first = all.find(({standing}) => standing === "next");
+  const blocked = kept - awaiting;
+  const sentences = [
+    next + waits > 0 && `${many(next + waits, "machine waits", "machines wait")}${first ? `; ${nameOf(first)} is next` : ""}.`,
+    refused && `${isCut ? "At least " : ""}${many(refused.length, "FleetLock client waits", "FleetLock clients wait")}.`,
+    blocked > 0 && `${many(blocked, "machine is", "machines are")} blocked.`,
+  ];
+  return sentences.filter(Boolean).join(" ") || `None waits${awaiting > 0 ? " for one" : ""}.`;
+}
+
 function summary(plan) {
-  const {machines: all, counts: {next = 0, waits = 0, missing = 0}} = plan;
-  const of = (standing) => all.filter((m) => m.standing === standing);
-  const down = of("holds");
-  const waiting = [...of("next"), ...of("waits")];
+  const {missing = 0} = plan.counts;
+  const down = plan.machines.filter(({standing}) => standing === "holds");
   const paused = (who, pause) => pause && origin(`${who} paused`, pause);
   const now = down.length === 0 ? "No machine has a slot. " : `${down.map(nameOf).join(", ")} ${down.length === 1 ? "has" : "have"} a slot. `;
-  const later = waiting.length === 0 ? `None waits${plan.awaiting_rollout > 0 ? " for one" : ""}.` : `${many(next + waits, "machine waits", "machines wait")}; ${nameOf(waiting[0])} is next.`;
   return el("div", {class: "summary"},
-    el("p", {}, now, later, limitText(plan), stopOf(plan)),
+    el("p", {}, now, waitingText(plan), limitText(plan), stopOf(plan)),
     paused("The whole cluster is", plan.cluster?.standing?.pause), paused("Reboots are", plan.standing?.pause),
     plan.rollouts?.filter(awaitsCancel).map(({id, action}) => el("p", {},
       el("a", {href: link("rollouts", fromText(plan.group), {id})}, `${action === "update" ? "Update" : "Rollout"} ${id}`),
       " has expired while it was paused. Its machines do not reboot until you cancel it.")),
     missing > 0 && el("p", {}, `${many(missing, "machine is", "machines are")} missing. `,
-      `Missing machines ${plan.policy?.count_missing ? "count" : "do not count"} as down.`));
+      `Missing machines ${plan.policy?.count_missing ? "count" : "do not count"} as down.`),
+    remarksOf(plan).map((text) => el("p", {}, el("bdi", {}, text))));
 }
 
 // needed says whether the group reboots only in rollouts, and offers one to the machines that wait for it.
@@ -151,15 +178,15 @@ const isInLine = (m) => ["next", "waits", "kept"].includes(m.standing) && m.stat
 function machines({group, machines: all, each_ns: each}, chosen) {
   const turnOf = (m) => awaitsRollout(m) ? el("span", {class: "note"}, "needs a rollout") : isInLine(m) && expected(m.expected, each);
   return table("cards", ["Machine", "Now", "Why", term("turn", "Expected turn"), ""], matching(all).map((m) => {
-    const [text, kind, meaning] = standingOf(m);
+    const [kind, meaning] = conditions[tagOf(m)];
     const began = awaitsRollout(m) && m.wanted_since || m.since;
     const isPlain = awaitsRollout(m) && m.reasons.length === 1; // the line above the table gives that reason
     return el("tr", {class: [m.id, m.hostname ?? ""].map(fromText).includes(chosen) && "chosen"},
       el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
         m.zone && el("div", {class: "note"}, el("bdi", {}, label(m.zone)))),
-      cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, text), m.standing === "holds" && ` ${phaseOf(m)}`,
+      cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, tagOf(m)), activityOf(m),
         began && m.standing !== "settled" && el("span", {class: "note", title: moment(began)}, ` for ${since(began)}`)),
-      cell("Why", m.wanted && !m.record?.failed && el("div", {}, wish(m)), !isPlain && reasons(group, m).map((why) => el("div", {class: "note"}, el("bdi", {}, why)))),
+      cell("Why", m.wanted && m.activity !== "failed" && el("div", {}, wish(m)), !isPlain && reasons(group, m).map((why) => el("div", {class: "note"}, el("bdi", {}, why)))),
       cell("Expected turn", turnOf(m)),
       el("td", {class: "actions"}, m.standing === "holds" && button("Unlock…", () => unlock(group, m, all.find(({standing}) => standing === "waits")), "quiet danger"),
         isAbsent(m) && button("Forget…", () => forget(group, m), "quiet danger"),
@@ -170,22 +197,30 @@ function machines({group, machines: all, each_ns: each}, chosen) {
 // wish says why a machine needs a reboot or an update, and since when.
 const wish = (m) => [el("bdi", {}, m.wanted), m.wanted_since && el("span", {class: "note"}, ` since ${moment(m.wanted_since)}`)];
 
-function standingOf(m) {
-  if (m.state === "updating" && !m.record) return standings.updating;
-  if (m.undecided) return standings.unknown;
-  if (m.record?.failed || (m.failed && !isAbsent(m))) return standings.failed;
-  if (m.unhealthy && m.standing === "settled") return standings.unhealthy;
-  if (awaitsRollout(m)) return standings.awaits;
-  return standings[m.standing] ?? [m.standing, "", ""];
+const tagOf = ({condition, activity}) => activity === "failed" ? "failed" : condition;
+
+// activityOf continues the tag of a machine.
+function activityOf({activity, state}) {
+  if (activity) return ` ${activities[activity] ?? activity}`;
+  return state === "updating" && " and still updating, without a slot";
 }
 
-function phaseOf(m) {
-  const {phase, record} = m;
-  if (record?.failed) return "has kept its slot";
-  if (record?.home) return "restarts a service";
-  if (record?.updated && phase === "verifying") return "checks its health after its update";
-  return record?.stayed_up && phase === "verifying" ? "has not rebooted, checks its health" : phases[phase] ?? phase;
+// refusedClients lists the FleetLock clients that wait. They repeat their request instead of joining the queue.
+function refusedClients({refused_clients: clients}) {
+  const age = (time) => el("span", {title: moment(time)}, since(time));
+  return clients && [el("h2", {}, "FleetLock clients that wait"), table("cards", ["Client", "Waits for", "Last asked", "Why"], clients.map((c) =>
+    el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, nameOf(c))),
+      cell("Waits for", age(c.since)), cell("Last asked", age(c.asked), " ago"), cell("Why", el("bdi", {}, c.why)))))];
 }
+
+// unlistedHolds lists the holds of machines that have no row, such as FleetLock clients.
+function unlistedHolds({group, unlisted_holds: holds}) {
+  return holds && [el("h2", {}, "Other machines on hold"), table("cards", ["Machine", "Until", "Why", ""], holds.map((hold) =>
+    el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, nameOf(hold))), cell("Until", when(hold.until)),
+      cell("Why", el("bdi", {}, hold.reason), el("span", {class: "note"}, " by ", el("bdi", {}, hold.by))),
+      el("td", {class: "actions"}, holdButton(group, {id: hold.id, hostname: hold.hostname, hold})))))];
+}
+
 const release = (name, now, before) => now && el("p", {}, `${name}: `, el("bdi", {}, now),
   before && el("span", {class: "note"}, "; before its last reboot ", el("bdi", {}, before)));
 const problemsOf = (group) => problemsOn("reboots").filter(inGroup(group));
@@ -205,7 +240,7 @@ function panel(explained, group) {
   return el("section", {class: "panel", "aria-label": "Chosen machine"},
     el("div", {class: "title"}, el("h2", {}, el("bdi", {}, explained.value ? nameOf(explained.value) : "Machine")),
       el("a", {class: "close", href: link("reboots", fromText(group)), "aria-label": "Close this machine"}, "×")),
-    explained.view((m) => [el("p", {}, standingOf(m)[2]), m.wanted && el("p", {}, "Reason: ", wish(m)),
+    explained.view((m) => [el("p", {}, conditions[tagOf(m)][1]), m.wanted && el("p", {}, "Reason: ", wish(m)),
       reasons(group, m).length > 0 && el("p", {}, "Now: ", el("bdi", {}, reasons(group, m).join("; "))),
       release("Kernel", m.kernel, m.kernel_before), release("System", m.os, m.os_before),
       m.updated && el("p", {}, `Its last update ended ${moment(m.updated)}.`),
@@ -215,9 +250,9 @@ function panel(explained, group) {
 
 function list(history) {
   if (history.length === 0) return el("p", {class: "note"}, "Nothing yet.");
-  return el("ol", {class: "log"}, [...history].reverse().map(({time, hostname, id, event, updated, by, reason}) => el("li", {},
+  return el("ol", {class: "log"}, [...history].reverse().map(({time, hostname, id, event, updated, by, reason, isOfCluster}) => el("li", {},
     el("time", {class: "note", datetime: time}, moment(time)), " ",
-    (hostname || id) && el("strong", {}, el("bdi", {}, nameOf({hostname, id}))), ` ${events[event] ?? event}`,
+    (hostname || id) && el("strong", {}, el("bdi", {}, nameOf({hostname, id}))), ` ${(isOfCluster ? clusterEvents : events)[event] ?? event}`,
     updated && event === "returned" && " after its update",
     reason && [": ", el("bdi", {}, reason)], by && by !== "locksmithd" && el("span", {class: "note"}, " by ", el("bdi", {}, by)))));
 }
@@ -229,37 +264,6 @@ function actions(group, plan) {
     button("Set the limit…", () => setLimit(group, limitOf(plan))));
 }
 
-// planOf returns an excerpt of a plan that includes the machines with an id or name, if one is given.
-export const planOf = (group, find) => call("locksmith/v1/plan", find ? {group, find} : {group, limit: 0});
-
-export const awaitsCancel = ({binds}) => binds?.code === "rollout-expired";
-
-// stopOf says what keeps all machines of a plan from rebooting, if anything does.
-export function stopOf(plan) {
-  const stops = [
-    plan.cluster?.standing?.pause && "the whole cluster is paused",
-    plan.standing?.pause && `the group ${label(plan.group)} is paused`,
-    limitOf(plan) === 0 && "the group's limit is 0",
-    plan.cluster?.policy?.max === 0 && "the cluster's limit is 0",
-    plan.damaged?.some(({id}) => id) && "a record cannot be read",
-    plan.closed,
-  ].filter(Boolean);
-  return stops.length > 0 ? `No machine gets a slot now: ${stops.join("; ")}.` : "";
-}
-
-// changing returns the run of a question that changes a group. isDone gets the plan and the answers. news gets the plan after
-// the change.
-const changing = (group, what, request, isDone, news) => (fields, {change}) => change({
-  send: () => call(`locksmith/v1/${what}`, {...request, ...fields}),
-  check: async () => isDone(await planOf(group, request.machine), fields),
-  news: async () => {
-    const plan = await planOf(group, request.machine);
-    const isEmpty = request.group && !request.machine && sizeOf(plan) === 0; // its name may be mistyped
-    return [news(plan), stopOf(plan), isEmpty && `The group ${label(group)} has no machines.`].filter(Boolean).join(" ");
-  },
-});
-
-const reasonField = {label: "Reason", required: true, maxlength: 300};
 const scopeOf = (group, isCluster) => isCluster ? {cluster: true} : {group};
 const standingIn = (plan, isCluster) => (isCluster ? plan.cluster : plan)?.standing;
 const pauseIn = (plan, isCluster) => standingIn(plan, isCluster)?.pause;
@@ -276,31 +280,8 @@ const pause = (group, isCluster) => ask({
   title: `Pause reboots of ${isCluster ? "the whole cluster" : label(group)}?`, action: "Pause", fields: {reason: reasonField},
   text: "No further machine reboots. Those that are down come back as usual.",
   run: changing(group, "pause", scopeOf(group, isCluster), (plan, {reason}) => pauseIn(plan, isCluster)?.reason.startsWith(reason),
-    (plan) => pauseIn(plan, isCluster) ? "Reboots are paused." : "Somebody has ended the pause already."),
+    (plan) => pauseIn(plan, isCluster) ? `You paused the reboots of ${isCluster ? "the whole cluster" : label(group)}.` : "Somebody has ended the pause already."),
 });
-
-// origin says who began a pause or a hold, when and why. The question that ends one shows it, and sends its time as since.
-export const origin = (what, {by, reason, since: began}) =>
-  el("p", {}, `${what} since ${moment(began)}, by `, el("bdi", {}, by), reason && [": ", el("bdi", {}, reason)]);
-
-const joinedPauseCode = 6; // of the refusal to end several pauses without force
-
-// askToResume shows a question that ends a pause. If the member refuses because the pause has joined another, it asks again.
-export async function askToResume(shown, question) {
-  let isJoined = false;
-  const run = (fields, tools) => question.run(fields, tools).catch((error) => {
-    isJoined = error.code === joinedPauseCode;
-    if (!isJoined) throw error;
-  });
-  await ask({...question, run});
-  if (!isJoined) return;
-
-  await ask({
-    title: "End more than one pause?", action: "End all", danger: true,
-    text: [origin("Paused", shown), "These pauses can only end together. Continue only if none of the reasons applies any more."],
-    run: (_, tools) => question.run({force: true}, tools),
-  });
-}
 
 // A resume also resets the circuit breaker, which goes on counting during a pause.
 const resume = (group, isCluster, shown) => askToResume(shown.pause, {
@@ -337,22 +318,6 @@ const unlock = (group, m, next) => ask({
       (plan) => machineIn(plan, m)?.record ? `${nameOf(m)} has lost that slot, and has another one.` : `${nameOf(m)} has no slot.`)(fields, question);
   },
 });
-
-// holdButton puts a machine on hold, or ends its hold.
-export function holdButton(group, m) {
-  const holdIn = (plan) => plan.schedule?.holds?.find(({id}) => id === m.id);
-  const news = (plan) => holdIn(plan) ? `${nameOf(m)} is on hold until ${when(holdIn(plan).until)}.` : `${nameOf(m)} is not on hold.`;
-  const hold = () => ask({
-    title: `Hold ${nameOf(m)}?`, action: "Hold", text: "It gets no slot during that time. Later stages wait for it.",
-    fields: {for: {label: "For, such as 90m, 12h or 7d", value: "1d", required: true, read: readDuration}, reason: {...reasonField, maxlength: 200}},
-    run: changing(group, "hold", {group, machine: m.id}, (plan, {reason}) => holdIn(plan)?.reason === reason, news),
-  });
-  const end = () => ask({
-    title: `End the hold of ${nameOf(m)}?`, action: "End the hold", text: [origin("On hold", m.hold), "It may get a slot at once."],
-    run: changing(group, "unhold", {group, machine: m.id, since: m.hold.since}, (plan) => !holdIn(plan), news),
-  });
-  return m.hold ? button("End hold…", end, "quiet") : button("Hold…", hold, "quiet");
-}
 
 const forget = (group, m) => ask({
   title: `Forget ${nameOf(m)}?`, action: "Forget", danger: true, fields: {reason: reasonField},

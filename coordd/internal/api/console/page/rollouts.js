@@ -8,8 +8,8 @@ import {above, followFleet, matching, restFactor, selection} from "./excerpt.js"
 import {readFuture, readList} from "./fields.js";
 import {count, many, moment, when} from "./format.js";
 import {busiestGroup, choice, defaultGroup, locksmithctl, noMachines, sizeOf, turnTo, worstProblem} from "./groups.js";
+import {askToResume, awaitsCancel, dated, holdButton, origin, planOf, stopOf} from "./plan.js";
 import {findings, inGroup, problemsOn} from "./problems.js";
-import {askToResume, awaitsCancel, holdButton, origin, planOf, stopOf} from "./reboots.js";
 import {go, link} from "./route.js";
 import {operatorRole, rebootKeys, rolloutKeys} from "./reserved.js";
 import {requireUnchanged} from "./seen.js";
@@ -214,7 +214,7 @@ const statusOf = (id, find) => call("locksmith/v1/rollout/status", find ? {id, f
 async function news(id, done = "") {
   const r = await statusOf(id);
   const state = r.state === "failed" ? "has failed" : `is ${r.state}`;
-  return `${done} The ${nounOf(r)} ${state}: ${r.summary}. ${r.ended ? "" : stopOf(await planOf(r.group))}`.trim();
+  return dated(done, `The ${nounOf(r)} ${state}: ${r.summary}.`, !r.ended && stopOf(await planOf(r.group)));
 }
 
 function actions(group, r, changing) {
