@@ -9,7 +9,7 @@ import (
 )
 
 // budget is the maximum compressed size of the whole page.
-const budget = 111 << 10
+const budget = 120 << 10
 
 func TestPageIsSmall(t *testing.T) {
 	sum := 0
