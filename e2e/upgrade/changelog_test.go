@@ -76,6 +76,9 @@ var changes = map[string]change{
 		differences: map[comparison][]string{ofDefaults: {"locksmithd config: config.machine.ephemeral: unset -> false"}},
 	},
 	"The status reports a patch night that has expired unfinished": {test: "TestExpiredNight"},
+
+	"A job fails if its command is not in `PATH`": {test: "TestScripts"},
+	"A reason must not be only spaces":            {test: "TestScripts"},
 }
 
 // wantOnlyNamed checks that a comparison has found exactly the differences that the changelog names.
