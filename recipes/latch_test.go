@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -191,6 +192,9 @@ func TestLatchWaitReadsOnce(t *testing.T) {
 	})
 	waiter := later(func() error { return l.Wait(t.Context()) })
 	<-reads
+	if coorddIsEtcd() { // there the watch starts at the present, and a second read follows it
+		<-reads
+	}
 	worker := f.latch(openSession(t, dial(t, startServer(t)), 60), "one")
 	for i := range operations {
 		if err := worker.CountDown(t.Context(), fmt.Sprint(i)); err != nil {
@@ -217,7 +221,11 @@ func TestLatchWaitCountsChangesOnce(t *testing.T) {
 				f.Fatal(err)
 			}
 		}
-		look, proceed := faults.holdUp(func(req *pb.TxnRequest) bool { return !isWrite(req) })
+
+		// As on etcd, the first read is followed by a watch from the present, and by a second read.
+		f.session.store.isCoordd.Store(false)
+		var reads atomic.Int32
+		look, proceed := faults.holdUp(func(req *pb.TxnRequest) bool { return !isWrite(req) && reads.Add(1) == 2 })
 		waiter := later(func() error { return l.Wait(f.Context()) })
 		<-look
 		at := f.revision()
