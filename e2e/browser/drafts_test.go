@@ -166,6 +166,33 @@ func TestDraftBelongsToItsUser(t *testing.T) {
 	}
 }
 
+// The tab forgets its login while authentication is disabled, but not whose text it has.
+func TestDraftKeepsItsUserWhileAuthenticationIsDisabled(t *testing.T) {
+	c := start(t, 1, "--bcrypt-cost", "4")
+	store, ctx := connect(t, c), harness.Context(t)
+	put(t, store, "password", "old")
+	_, err := store.UserAdd(ctx, "bob", "secret")
+	testenv.Must(t, err)
+
+	p := open(t, c.Members[0].ClientURL, "#/keys/?key=password")
+	p.press("Edit")
+	p.fill("value", "typed by root")
+	_, err = store.AuthDisable(ctx)
+	testenv.Must(t, err)
+	p.await(`!document.getElementById("account").innerText.includes("Sign out")`)
+	_, err = connect(t, c).AuthEnable(ctx)
+	testenv.Must(t, err)
+
+	p.sees("Your session has ended.")
+	p.fill("name", "bob")
+	p.fill("password", "secret")
+	p.press("Sign in")
+	p.sees("Discard what root has typed?")
+	p.press("Discard")
+	p.sees("bob may not see")
+	p.await(`!document.querySelector("textarea")`)
+}
+
 // asksBeforeUnload reports whether the page lets the browser ask before it reloads or closes the tab.
 func (p *page) asksBeforeUnload() bool {
 	p.Helper()

@@ -221,3 +221,25 @@ func TestPauseEndsMeanwhile(t *testing.T) {
 	p.sees("the pause was ended")
 	p.await(`!/(is|are) paused/.test(document.body.innerText)`)
 }
+
+func TestFocusDoesNotMoveToAnotherMachine(t *testing.T) {
+	member := start(t, 1).Members[0].ClientURL
+	locksmithctl := locksmithctlFor(t, member, "web")
+	locksmithctl("set-max", "3")
+	for _, machine := range []string{"web-1", "web-2", "web-3"} {
+		locksmithctl("lock", machine)
+	}
+	const focused = `document.activeElement.closest("tr")?.querySelector("bdi").innerText`
+
+	p := open(t, member, "#/reboots/web")
+	p.seesInRow("web-3", "holds a slot")
+	eval[any](p, `[...document.querySelectorAll("tr")].find((row) => row.innerText.includes("web-2")).querySelector("button").focus()`)
+
+	for _, step := range []struct{ unlocked, want string }{{"web-1", "web-2"}, {"web-2", "none"}} {
+		locksmithctl("unlock", step.unlocked)
+		p.await(`![...document.querySelectorAll("tr")].some((row) => row.innerText.includes($1))`, step.unlocked)
+		if got := eval[string](p, focused+` ?? "none"`); got != step.want {
+			t.Errorf("after %s has gone, the focus is at the machine %s, want %s", step.unlocked, got, step.want)
+		}
+	}
+}

@@ -98,6 +98,9 @@ func TestSignOutAtAMemberThatIsCutOff(t *testing.T) {
 
 	p.press("Sign out")
 	p.await(`document.querySelector("dialog[open]")?.innerText.includes("The sign-out is not complete.")`)
+	if !p.asksBeforeUnload() {
+		t.Error("a reload would lose the unfinished sign-out without a question")
+	}
 	if got := statusWith(t, token, member+"/console/sign-out"); got != http.StatusServiceUnavailable {
 		t.Fatalf("without a majority, the repeated sign-out gets status %d, want 503", got)
 	}
@@ -120,6 +123,9 @@ func TestSignOutAtAMemberThatIsCutOff(t *testing.T) {
 		awaitRead(t, m.ClientURL, token, http.StatusUnauthorized)
 	}
 	awaitRead(t, member, p.token(), http.StatusOK)
+	if p.asksBeforeUnload() {
+		t.Error("the browser still asks before a reload")
+	}
 
 	if got := statusWith(t, token, member+"/console/sign-out"); got != http.StatusOK {
 		t.Errorf("the repetition of a committed sign-out gets status %d, want 200", got)

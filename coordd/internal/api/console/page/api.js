@@ -7,6 +7,7 @@ const silenceMillis = 25_000; // a stream that says something every ten seconds 
 const probeMillis = 10_000;
 
 let session = JSON.parse(sessionStorage.getItem(storageKey) ?? "null"); // {name, token}
+let owner = session?.name; // whose data and text the tab may have. It outlasts the session, until a sign-out.
 let signIn; // asks the user for name and password
 let signingIn; // while it does: all calls wait for the same answer
 
@@ -20,6 +21,7 @@ export class Refusal extends Error {
 }
 
 export const user = () => session?.name;
+export const lastUser = () => owner;
 export const isOtherUser = (name) => Boolean(session) && session.name !== name;
 export const isSigningIn = () => Boolean(signingIn);
 
@@ -32,6 +34,7 @@ export async function authenticate(name, password) {
   const response = await send("v3/auth/authenticate", {name, password}, AbortSignal.timeout(silenceMillis));
   if (!response.ok) throw await refusalOf(response);
   session = {name, token: (await response.json().catch(lost)).token};
+  owner = name;
   sessionStorage.setItem(storageKey, JSON.stringify(session));
 }
 
@@ -45,6 +48,7 @@ export function forgetLogin() {
 export function signOut() {
   const ended = session;
   forgetLogin();
+  owner = undefined;
 
   return async () => {
     const response = await send("console/sign-out", {}, AbortSignal.timeout(silenceMillis), ended);
@@ -125,6 +129,7 @@ export async function* stream(path, request, signal) {
 }
 
 async function post(path, request, signal) {
+  const sender = owner;
   for (;;) {
     const asked = session;
     const response = await send(path, request, signal);
@@ -133,7 +138,7 @@ async function post(path, request, signal) {
     if (refusal.message === "permission denied") refusal.message += `; it needs ${neededFor(path)}`;
     if (!needsUser(refusal)) throw refusal;
     await signedIn(asked);
-    if (asked && isOtherUser(asked.name)) throw new Refusal(10, "This was not done, because another user has signed in.");
+    if (sender && isOtherUser(sender)) throw new Refusal(10, "This was not done, because another user has signed in.");
   }
 }
 

@@ -1,6 +1,6 @@
 // The frame around the screens: navigation, shortcuts and login.
 
-import {isOtherUser, onSignIn, user} from "./api.js";
+import {isOtherUser, lastUser, onSignIn, user} from "./api.js";
 import {label} from "./bytes.js";
 import {ask, closeQuestions} from "./dialog.js";
 import {button, el, render} from "./dom.js";
@@ -73,7 +73,7 @@ async function changeUser() {
 }
 
 onSignIn(async () => {
-  const before = user();
+  const before = lastUser();
   await askForUser(before);
   if (before && isOtherUser(before)) return showAnew();
   followHealth();

@@ -162,10 +162,10 @@ function row(m, cluster, leader, index) {
     m.id === asked && el("span", {class: "tag", title: "The member that serves this page"}, "this page"),
     m.learner && el("span", {class: "tag"}, term("learner")), el("div", {class: "note"}, m.url));
   const buttons = rowActions(m, cluster, leader);
-  if (!m.known) return el("tr", {}, name, el("td", {colspan: 8, class: "bad"}, m.error || "It does not answer."), buttons);
+  if (!m.known) return el("tr", {"data-key": m.id}, name, el("td", {colspan: 8, class: "bad"}, m.error || "It does not answer."), buttons);
   const sees = members.find(({id}) => id === m.leader)?.name ?? "none";
   const lag = Math.max(0, index - m.applied);
-  return el("tr", {class: !m.answered && "stale"}, name,
+  return el("tr", {class: !m.answered && "stale", "data-key": m.id}, name,
     cell("Leader", m.leader === m.id ? el("strong", {}, "leads") : sees),
     cell("Term", count(m.term)), cell("Index", count(m.applied)), cell("Lag", count(lag)),
     cell("Size", size(m.size), m.quota > 0 && [el("span", {class: "note"}, ` of ${size(m.quota)}`),

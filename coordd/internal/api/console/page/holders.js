@@ -4,7 +4,7 @@ import {call, stream, user} from "./api.js";
 import {label} from "./bytes.js";
 import {ask} from "./dialog.js";
 import {el} from "./dom.js";
-import {count, many} from "./format.js";
+import {count, many, moment} from "./format.js";
 import {get} from "./store.js";
 
 /**
@@ -79,7 +79,7 @@ export const takeAway = (holder, listing, isPartial) => ask({
     reasonOf(holder),
     `If ${nameOf(holder)} runs a command under coordctl, that command is killed. A holder that does not notice may still work: ` +
       "only databases that check fencing tokens refuse its writes. Make sure first that it has stopped.",
-    describeOutcome(holder, listing),
+    `As of ${moment()}: ${describeOutcome(holder, listing)}`, // waiters and holders may come while the question is open
     isPartial && `There may be holders and waiters that ${user()} may not see.`,
   ],
   fields: {reason: {label: "Reason", required: true, maxlength: 300}},

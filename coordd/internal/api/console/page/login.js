@@ -2,7 +2,7 @@
 
 import {authenticate, forgetLogin, signOut} from "./api.js";
 import {label, typedLabel} from "./bytes.js";
-import {ask, hasTypedAnswer} from "./dialog.js";
+import {ask, guardUnload, hasTypedAnswer} from "./dialog.js";
 import {button, el, render} from "./dom.js";
 import {hasDraft} from "./draft.js";
 import {checkMember, redraw} from "./state.js";
@@ -76,17 +76,27 @@ export function leave() {
   signOuts.append(notice);
   showSignOuts();
 
+  // Only this tab can repeat the sign-out, so the browser asks before it leaves the page.
+  const pending = new AbortController();
+  guardUnload(() => true, pending.signal);
+
+  function finish() {
+    pending.abort();
+    notice.remove();
+  }
+
   function attempt() {
     render(notice, el("p", {class: "summary"}, "Signing out…"));
-    endToken().then(() => notice.remove(), warn);
+    endToken().then(finish, warn);
   }
 
   /** @param {{code: number, message: string}} refusal */
   function warn({code, message}) {
     const isFinal = [3, 9, 16].includes(code); // this member cannot end the token, or no longer knows it
+    if (isFinal) pending.abort();
     render(notice, el("p", {class: "summary bad"},
       `The sign-out is not complete. This tab has forgotten your login, but members may accept its token until that expires ${inParentheses(message)}. `,
-      isFinal ? ["If somebody may have copied it, change your password. ", button("Dismiss", () => notice.remove(), "quiet")]
+      isFinal ? ["If somebody may have copied it, change your password. ", button("Dismiss", finish, "quiet")]
         : ["Keep this tab open, and repeat it when the member reaches a majority. ", button("Repeat the sign-out", attempt)]));
   }
 

@@ -181,7 +181,7 @@ function machines({group, machines: all, each_ns: each}, chosen) {
     const [kind, meaning] = conditions[tagOf(m)];
     const began = awaitsRollout(m) && m.wanted_since || m.since;
     const isPlain = awaitsRollout(m) && m.reasons.length === 1; // the line above the table gives that reason
-    return el("tr", {class: [m.id, m.hostname ?? ""].map(fromText).includes(chosen) && "chosen"},
+    return el("tr", {class: [m.id, m.hostname ?? ""].map(fromText).includes(chosen) && "chosen", "data-key": `${m.id} ${m.hostname}`},
       el("th", {scope: "row"}, el("a", {href: link("reboots", fromText(group), {machine: fromText(m.id)})}, el("bdi", {}, nameOf(m))),
         m.zone && el("div", {class: "note"}, el("bdi", {}, label(m.zone)))),
       cell("Now", el("span", {class: `tag ${kind}`, title: meaning}, tagOf(m)), activityOf(m),
@@ -216,7 +216,7 @@ function refusedClients({refused_clients: clients}) {
 // unlistedHolds lists the holds of machines that have no row, such as FleetLock clients.
 function unlistedHolds({group, unlisted_holds: holds}) {
   return holds && [el("h2", {}, "Other machines on hold"), table("cards", ["Machine", "Until", "Why", ""], holds.map((hold) =>
-    el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, nameOf(hold))), cell("Until", when(hold.until)),
+    el("tr", {"data-key": hold.id}, el("th", {scope: "row"}, el("bdi", {}, nameOf(hold))), cell("Until", when(hold.until)),
       cell("Why", el("bdi", {}, hold.reason), el("span", {class: "note"}, " by ", el("bdi", {}, hold.by))),
       el("td", {class: "actions"}, holdButton(group, {id: hold.id, hostname: hold.hostname, hold})))))];
 }
@@ -310,7 +310,7 @@ const unlock = (group, m, next) => ask({
   title: `Take the slot of ${nameOf(m)} away?`, action: "Unlock", danger: true, fields: {reason: reasonField},
   text: [m.phase === "updating" && el("p", {class: "warn"}, "This does not stop the update. The machine may be out of service together with the next one."),
     next && el("p", {class: "warn"}, el("bdi", {}, nameOf(next)), " is first in the queue, and may meet the same fault."),
-    "Another machine may reboot then. Do this only if this one is back, or will not come back."],
+    "Another machine can get the slot then. Do this only if this one is back, or will not come back."],
   async run(fields, question) {
     await requireSameMachine(group, m);
     return changing(group, "unlock", {group: m.record?.group ?? group, machine: m.id, fence: m.record?.fence},

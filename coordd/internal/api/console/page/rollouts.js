@@ -144,11 +144,12 @@ function summary(r) {
 function problems(r, most, showAll, changing) {
   const {problems: all = []} = r;
   const machineOf = (p) => r.targets.find((m) => m.id === p.id && m.hostname === p.hostname);
-  return all.length > 0 && [table("cards", ["Needs an operator", "Why", "What helps", ""], all.slice(0, most).map((p) => el("tr", {},
-    el("th", {scope: "row"}, p.id ? machineLink(r, p) : el("a", {href: link("reboots", fromText(r.group))}, "The group"), tag(p.kind)),
-    cell("Why", el("bdi", {}, p.why)),
-    cell("What helps", p.advice?.map(({when: condition, command}) => el("div", {}, el("span", {class: "note"}, `${condition}: `), el("code", {}, el("bdi", {}, command))))),
-    el("td", {}, machineOf(p) && machineActions(r, machineOf(p), changing))))),
+  return all.length > 0 && [table("cards", ["Needs an operator", "Why", "What helps", ""], all.slice(0, most).map((p) =>
+    el("tr", {"data-key": `${p.id} ${p.hostname} ${p.kind}`},
+      el("th", {scope: "row"}, p.id ? machineLink(r, p) : el("a", {href: link("reboots", fromText(r.group))}, "The group"), tag(p.kind)),
+      cell("Why", el("bdi", {}, p.why)),
+      cell("What helps", p.advice?.map(({when: condition, command}) => el("div", {}, el("span", {class: "note"}, `${condition}: `), el("code", {}, el("bdi", {}, command))))),
+      el("td", {}, machineOf(p) && machineActions(r, machineOf(p), changing))))),
   all.length > most && el("div", {class: "bar"}, button("Show all", showAll),
     el("span", {class: "note"}, `${many(all.length - most, "more machine needs", "more machines need")} a person.`))];
 }

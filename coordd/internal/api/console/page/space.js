@@ -63,7 +63,7 @@ function bar(value, max) {
 
 function limits(limited, change) {
   const use = (value, max, text) => max ? [`${text(value)} of ${text(max)}`, bar(value, max)] : el("span", {class: "note"}, "no limit");
-  return [el("h2", {}, "Limits"), table("cards", ["Keys that begin with", "Keys", "Size", ""], limited.map((folder) => el("tr", {},
+  return [el("h2", {}, "Limits"), table("cards", ["Keys that begin with", "Keys", "Size", ""], limited.map((folder) => el("tr", {"data-key": folder.prefix},
     el("th", {scope: "row"}, el("a", {class: "key", href: link("space", folder.prefix)}, el("bdi", {}, name(folder.prefix, 100) || "anything"))),
     cell("Keys", use(folder.keys, folder.maxKeys, count)), cell("Size", use(folder.bytes, folder.maxBytes, size)),
     el("td", {class: "actions"}, button("Change…", change(folder), "quiet")))))];

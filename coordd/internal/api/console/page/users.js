@@ -56,7 +56,7 @@ const removable = (text, title, onclick) => el("span", {class: "tag removable"},
 
 function userRow({name, roles}, allRoles) {
   const more = [...new Set([...allRoles.map(({role}) => role), "root"])].filter((role) => !roles.includes(role));
-  return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, label(name)), name === user() && el("span", {class: "tag"}, "you")),
+  return el("tr", {"data-key": name}, el("th", {scope: "row"}, el("bdi", {}, label(name)), name === user() && el("span", {class: "tag"}, "you")),
     cell("Roles", roles.length === 0 ? "none" : roles.map((role) => removable(label(role), `Take ${label(role)} from ${label(name)}`, () => revokeRole(name, role)))),
     el("td", {class: "actions"}, more.length > 0 && button("Give a role…", () => grantRole(name, more), "quiet"),
       button("New password…", () => setPassword(name), "quiet"), button("Delete…", () => deleteUser(name, roles), "quiet danger")));
@@ -64,7 +64,7 @@ function userRow({name, roles}, allRoles) {
 
 function roleRow({role, permissions}, users) {
   const permission = (one) => removable(describe(one), `Take away from ${label(role)}: ${describe(one)}`, () => revoke(role, one));
-  return el("tr", {}, el("th", {scope: "row"}, el("bdi", {}, label(role))),
+  return el("tr", {"data-key": role}, el("th", {scope: "row"}, el("bdi", {}, label(role))),
     cell("Permits", role === "root" ? "everything" : permissions.length === 0 ? "nothing" : permissions.map(permission)),
     el("td", {class: "actions"}, role !== "root" && button("Permit…", () => permit(role), "quiet"),
       button("Delete…", () => deleteRole(role, holdersOf(role, users)), "quiet danger")));
