@@ -127,7 +127,8 @@ func TestRebootsOfAgents(t *testing.T) {
 	agree("web-2", "blocked", "blocked", "a migration")
 	p.sees("No machine has a slot. 1 machine is blocked.")
 
-	// A missing machine counts as down until it is forgotten.
+	// A missing machine counts as down until it is forgotten. Its reason has the word "missing" before its tag does.
+	p.await(`[...document.querySelectorAll("tr .tag")].some((tag) => tag.innerText === "missing")`)
 	agree("web-3", "missing", "missing", "it counts as down")
 	p.pressIn("web-2", "End hold…")
 	p.confirm("End the hold")

@@ -85,7 +85,7 @@ func testLocks(t *testing.T, member string, client *clientv3.Client) {
 		t.Fatalf("the holder's stream did not end: %v", err)
 	}
 	awaitLine(t, next, "granted")
-	p.await(`!document.body.innerText.includes("web-1")`)
+	p.await(`![...document.querySelectorAll(".card")].some((card) => card.innerText.includes("web-1"))`) // a note may name it
 	p.await(`/second.* holds for .*, after waiting \d+/.test(document.body.innerText)`)
 
 	_, err := client.Put(ctx, "/coordd/locks/report/q/state", "monday")

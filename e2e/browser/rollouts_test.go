@@ -109,7 +109,7 @@ func testRollouts(t *testing.T, member string, store *clientv3.Client) {
 	p.sees("1 of 6 done, 1 failed, 1 stuck, 1 in progress, 2 waiting. Expected end: ")
 	p.sees("locksmithctl rollout skip --id " + g.id + " app-1")
 	p.sees("Stage 0 · 1 done")
-	const bars = `[...document.querySelectorAll("tr[data-key]")].map((row) => [...row.querySelectorAll("rect")].map((r) => r.classList).join(" ")).join() === $1`
+	const bars = `[...document.querySelectorAll(".timeline tr[data-key]")].map((row) => [...row.querySelectorAll("rect")].map((r) => r.classList).join(" ")).join() === $1`
 	p.await(bars, "waiting draining down checking,waiting draining down stuck,waiting draining failed,waiting draining down checking,waiting expected,waiting expected")
 	p.photograph("rollout-6")
 	p.saveForManual()
@@ -170,10 +170,10 @@ func testLargeRollout(t *testing.T, member string, store *clientv3.Client) {
 	p.await(`document.querySelectorAll(".lane rect.expected").length === 29`)
 	p.press("Show more")
 	p.press("Show more")
-	p.await(`document.querySelectorAll(".lane rect.expected").length === 290 && document.querySelectorAll("tr[data-key]").length === 8`)
+	p.await(`document.querySelectorAll(".lane rect.expected").length === 290 && document.querySelectorAll(".timeline tr[data-key]").length === 8`)
 	p.photograph("rollout-500")
 	p.fill("find", "farm-49")
-	p.await(`document.querySelectorAll("tr[data-key]").length === 11`)
+	p.await(`document.querySelectorAll(".timeline tr[data-key]").length === 11`)
 	p.visit("#/rollouts/") // leads to the group that has one
 	p.sees("Reboot: kernel 6.12")
 	p.await(`location.hash.split("?")[0] === "#/rollouts/farm"`) // it names the rollout too once the overview knows that it is stuck
