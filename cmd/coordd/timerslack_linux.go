@@ -13,8 +13,8 @@ const (
 	kernelTimerSlack = 50 * time.Microsecond
 
 	// timerSlack is how much later than asked the kernel may end a sleep of the member. While the member works or syncs, Go's
-	// monitor thread sleeps for only 20 µs at a time, and its wake-ups take a fifth of the CPU time of a lone commit. The member's
-	// own timers are far longer than this, and no network event or sync is delayed.
+	// monitor thread sleeps for only 20 µs at a time, and its wake-ups take a fifth of the CPU time of a lone commit. Raft's
+	// timers are far longer than this, and no network event or sync is delayed. The pauses in a burst of handshakes do get longer.
 	timerSlack = 2 * time.Millisecond
 )
 

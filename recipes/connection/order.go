@@ -12,7 +12,7 @@ import (
 // clients back, and a client that writes finds a new leader.
 const shuffleInterval = time.Minute
 
-// memberOrder is the order in which one client prefers the members. It outlasts their connections. The zero value is ready.
+// memberOrder is the order in which one client prefers the members. It outlasts their connections. Call sorted first.
 type memberOrder struct {
 	mu       sync.Mutex
 	ranks    map[string]rank // by address
